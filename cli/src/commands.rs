@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     args::{self, Apply, Command, Remove, completion, connect},
     deployment::subcommand::{DeployVerb, Subcommand},
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::Screen,
 };
@@ -29,7 +29,7 @@ pub(crate) async fn run(
     mut command: Command,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     if command.is_for_a_project() {
         return Box::pin(project::run(command, screen, stop)).await;
     }

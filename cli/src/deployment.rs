@@ -35,7 +35,7 @@ use crate::{
         plan::{self, Plan, Refusal},
     },
     digest::{self, Digest},
-    error::Error,
+    error::Result,
     input::{
         chart::{Release, values::Argument},
         deployment_source::{ClusterGroup, DeploymentSource},
@@ -69,7 +69,7 @@ pub(crate) struct Inputs {
 
 impl Deployment<'_> {
     /// Returns what the deployment's run is planned from.
-    pub(crate) async fn origin(self, calls: Calls<'_>) -> Result<Origin<'_>, Error> {
+    pub(crate) async fn origin(self, calls: Calls<'_>) -> Result<Origin<'_>> {
         self.inputs().await?.origin(calls).await
     }
 
@@ -86,7 +86,7 @@ impl Deployment<'_> {
         offline: &args::Offline,
         is_json: bool,
         screen: &Screen,
-    ) -> Result<Plan, Error> {
+    ) -> Result<Plan> {
         let PlannerRequest { message: mut request, sources, .. } =
             self.inputs().await?.rendered_offline(planner, offline).await?;
 
@@ -103,7 +103,7 @@ impl Deployment<'_> {
 
     /// Adds the fleet to the request, and groups the fleet's clusters by the values that they give
     /// a chart.
-    async fn inputs(self) -> Result<Inputs, Error> {
+    async fn inputs(self) -> Result<Inputs> {
         let Self { source, fleet, request, mut sops } = self;
         let common = sops.take_secret_values();
         let Some(fleet) = fleet else {
@@ -144,7 +144,7 @@ impl Deployment<'_> {
 
 impl Inputs {
     /// Returns what the deployment's run is planned from.
-    pub(crate) async fn origin(self, calls: Calls<'_>) -> Result<Origin<'_>, Error> {
+    pub(crate) async fn origin(self, calls: Calls<'_>) -> Result<Origin<'_>> {
         let request = self.request_with_files(calls.planner);
         Ok(match &self.source {
             DeploymentSource::Files { .. } => Origin::Files(request),
@@ -163,7 +163,7 @@ impl Inputs {
         self,
         planner: &'a Planner,
         offline: &args::Offline,
-    ) -> Result<Origin<'a>, Error> {
+    ) -> Result<Origin<'a>> {
         self.rendered_offline(planner, offline).await.map(Origin::Files)
     }
 
@@ -228,7 +228,7 @@ impl Inputs {
         self,
         planner: &'a Planner,
         offline: &args::Offline,
-    ) -> Result<PlannerRequest<'a>, Error> {
+    ) -> Result<PlannerRequest<'a>> {
         let mut request = self.request_with_files(planner);
         let DeploymentSource::Chart(mut source) = self.source else { return Ok(request) };
         source.helm.clone_from(&offline.helm);

@@ -45,6 +45,8 @@ impl Exit {
 pub(crate) const OTHER_STORE: &str = "a rollout is only in the store in which it was started, so \
                                       give the same --store and its key, or the same --executor";
 
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("{0}")]

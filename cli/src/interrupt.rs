@@ -7,7 +7,10 @@ use futures::future::OptionFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::{error::Error, output::Screen};
+use crate::{
+    error::{Error, Result},
+    output::Screen,
+};
 
 /// Returns a future that cancels `stop` at the first signal, and ends at the second.
 pub(crate) fn listen(
@@ -50,6 +53,6 @@ fn survives_hangup() -> bool {
 pub(crate) async fn interruptible<T, E: Into<Error>>(
     stop: &CancellationToken,
     work: impl Future<Output = Result<T, E>>,
-) -> Result<T, Error> {
+) -> Result<T> {
     stop.run_until_cancelled(work).await.ok_or(Error::Interrupted)?.map_err(Into::into)
 }

@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     args::{Args, Command, completion},
     commands::serve,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     output::Screen,
 };
 
@@ -109,7 +109,7 @@ fn names_in(matches: &clap::ArgMatches) -> String {
 
 /// Returns why a command has ended before it could start a run. The span of a run has its own
 /// error.
-fn span_error(ended: &Result<Exit, Error>) -> Option<String> {
+fn span_error(ended: &Result<Exit>) -> Option<String> {
     let error = ended.as_ref().err()?;
     (!matches!(error, Error::Declined) && error.exit() != Exit::Interrupted)
         .then(|| error.to_string())

@@ -55,6 +55,8 @@ pub(crate) struct Store {
     indexing: Arc<tokio::sync::Mutex<()>>,
 }
 
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
 /// Why a call failed. No text shows a password or a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {

@@ -12,7 +12,7 @@ use crate::{
         dial::{Server, Transport},
         reconnect::OutageListener,
     },
-    error::Error,
+    error::Result,
     output::Screen,
 };
 
@@ -35,14 +35,14 @@ impl OutageListener for Screen {
     }
 }
 
-pub(crate) async fn planner(input: &Input) -> Result<Planner, Error> {
+pub(crate) async fn planner(input: &Input) -> Result<Planner> {
     match &input.planner {
         Some(url) => Planner::server(input.credentials.at(url)).await,
         None => Planner::embed(input.registry.clone()),
     }
 }
 
-pub(crate) async fn registry(flags: &Models) -> Result<RegistryServiceClient<Transport>, Error> {
+pub(crate) async fn registry(flags: &Models) -> Result<RegistryServiceClient<Transport>> {
     let server = match &flags.planner {
         Some(url) if flags.registry.is_none() => Some(flags.credentials.at(url)),
         _ => None,
@@ -56,7 +56,7 @@ pub(crate) async fn history(
     flags: &History,
     webhooks: Option<PathBuf>,
     screen: &Screen,
-) -> Result<Executor, Error> {
+) -> Result<Executor> {
     if let Some(url) = &flags.url {
         return Executor::server(flags.credentials.at(url)).await;
     }
@@ -69,10 +69,7 @@ pub(crate) async fn history(
 
 /// Returns an executor for reading what clusters record. It opens no store. The `health_rules` of
 /// a project count unless the flags have some.
-pub(crate) async fn reading(
-    flags: &Clusters,
-    health_rules: Option<&Path>,
-) -> Result<Executor, Error> {
+pub(crate) async fn reading(flags: &Clusters, health_rules: Option<&Path>) -> Result<Executor> {
     if let Some(url) = &flags.url {
         return Executor::server(flags.credentials.at(url)).await;
     }
@@ -90,7 +87,7 @@ pub(crate) async fn executor(
     need: Need,
     webhooks: Option<PathBuf>,
     screen: &Screen,
-) -> Result<Executor, Error> {
+) -> Result<Executor> {
     let ExecutorArgs {
         url,
         kubeconfig,
@@ -122,9 +119,9 @@ pub(crate) async fn executor(
 /// Sends the pending events to the webhooks, warns of unsent events, and ends the executor.
 pub(crate) async fn finish_with_webhooks<T>(
     executor: Executor,
-    ended: Result<T, Error>,
+    ended: Result<T>,
     screen: &Screen,
-) -> Result<T, Error> {
+) -> Result<T> {
     for warning in executor.send_events().await {
         screen.warn(&warning);
     }

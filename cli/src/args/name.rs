@@ -1,6 +1,6 @@
 //! The name of a deployment, as an argument or as a flag.
 
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 #[derive(Debug, clap::Args)]
 #[group(id = "deployment-name")]
@@ -21,7 +21,7 @@ impl Name {
 
     /// Returns the name for a filter. An empty name is refused, since it would match every
     /// deployment.
-    pub(crate) fn not_empty(&self) -> Result<&str, Error> {
+    pub(crate) fn not_empty(&self) -> Result<&str> {
         self.get()
             .filter(|name| !name.is_empty())
             .ok_or_else(|| Error::Usage("--name is empty".into()))

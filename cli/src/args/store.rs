@@ -5,7 +5,11 @@ use std::{env, path::Path, time::Duration};
 use switchyard_executor::embedded::Settings;
 
 use super::Store;
-use crate::{client::store::default_url, error::Error, output::Screen};
+use crate::{
+    client::store::default_url,
+    error::{Error, Result},
+    output::Screen,
+};
 
 /// What a command needs the store for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,7 +33,7 @@ pub(super) fn configure(
     flags: &Store,
     need: Need,
     screen: &Screen,
-) -> Result<(), Error> {
+) -> Result<()> {
     // Not read by clap, for which the variable would conflict with --executor.
     let named = flags
         .store

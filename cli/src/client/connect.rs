@@ -31,7 +31,7 @@ use super::{
     store,
 };
 use crate::{
-    error::Error,
+    error::{Error, Result},
     input::home::{IN_CLUSTER, find_kubeconfig},
     limits::{MAX_BYTES, MAX_PLAN_BYTES},
     view::names::some_of,
@@ -74,12 +74,12 @@ pub(crate) struct Executor {
 }
 
 impl Planner {
-    pub(crate) async fn server(server: Server<'_>) -> Result<Self, Error> {
+    pub(crate) async fn server(server: Server<'_>) -> Result<Self> {
         let client = PlannerServiceClient::new(dial_planner(server).await?);
         Ok(Self::Server(client.max_decoding_message_size(MAX_BYTES)))
     }
 
-    pub(crate) fn embed(registry: Option<PathBuf>) -> Result<Self, Error> {
+    pub(crate) fn embed(registry: Option<PathBuf>) -> Result<Self> {
         let settings = switchyard_planner::embedded::Settings { registry };
         let embedded = switchyard_planner::embedded::Embedded::new(settings);
         embedded.map(Self::Embedded).map_err(not_started)
@@ -90,7 +90,7 @@ impl Planner {
 pub(crate) async fn registry(
     server: Option<Server<'_>>,
     registry: Option<PathBuf>,
-) -> Result<RegistryServiceClient<Transport>, Error> {
+) -> Result<RegistryServiceClient<Transport>> {
     let settings = switchyard_planner::embedded::Settings { registry };
     Ok(RegistryServiceClient::new(match server {
         Some(server) => dial_planner(server).await?,
@@ -98,7 +98,7 @@ pub(crate) async fn registry(
     }))
 }
 
-async fn dial_planner(server: Server<'_>) -> Result<Transport, Error> {
+async fn dial_planner(server: Server<'_>) -> Result<Transport> {
     let transport = dial(server).await?;
     let mut client = PlannerServiceClient::new(transport.clone());
     let response = client.get_capabilities(PlannerServiceGetCapabilitiesRequest {}).await;
@@ -121,7 +121,7 @@ pub(crate) fn check_release(flag: &str, version: &str) -> Result<(), Status> {
 }
 
 impl Executor {
-    pub(crate) async fn server(server: Server<'_>) -> Result<Self, Error> {
+    pub(crate) async fn server(server: Server<'_>) -> Result<Self> {
         let executor = Self::new(dial(server).await?, None);
         let capabilities = executor.capabilities().await.map_err(Error::Refused)?;
 
@@ -131,7 +131,7 @@ impl Executor {
 
     /// Returns a server that will get tokens through [`with_token`](Self::with_token). Asking for
     /// its release needs such a token, so the caller has to check the release.
-    pub(crate) async fn for_tokens_of_others(server: Server<'_>) -> Result<Self, Error> {
+    pub(crate) async fn for_tokens_of_others(server: Server<'_>) -> Result<Self> {
         Ok(Self::new(connect(server, Some("the users' tokens are")).await?, None))
     }
 
@@ -158,7 +158,7 @@ impl Executor {
         server: Option<Server<'_>>,
         kubeconfig: Option<&Path>,
         lock_namespace: Option<&str>,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         match server {
             Some(server) => Self::server(server).await,
             None => Self::embed(settings(kubeconfig, lock_namespace)?).await,
@@ -166,18 +166,18 @@ impl Executor {
     }
 
     /// Returns an executor in this process, only for its connections to clusters.
-    pub(crate) async fn connecting(kubeconfig: Option<&Path>) -> Result<Self, Error> {
+    pub(crate) async fn connecting(kubeconfig: Option<&Path>) -> Result<Self> {
         Self::embed(settings(kubeconfig, None)?).await
     }
 
     /// Does the same, and lets no login plugin ask a question.
-    pub(crate) async fn without_terminal(kubeconfig: Option<PathBuf>) -> Result<Self, Error> {
+    pub(crate) async fn without_terminal(kubeconfig: Option<PathBuf>) -> Result<Self> {
         let mut settings = settings(kubeconfig.as_deref(), None)?;
         settings.interactive = false;
         Self::embed(settings).await
     }
 
-    pub(crate) async fn embed(mut settings: Settings) -> Result<Self, Error> {
+    pub(crate) async fn embed(mut settings: Settings) -> Result<Self> {
         settings.max_plan_bytes = MAX_PLAN_BYTES;
         settings.max_held_bytes = 2 * MAX_PLAN_BYTES;
 
@@ -218,13 +218,13 @@ impl Executor {
     }
 
     /// Reports whether the executor is configured with a feature, such as `store` or `callers`.
-    pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool, Error> {
+    pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool> {
         let features = self.capabilities().await.map_err(Error::Refused)?.features;
         Ok(features.iter().any(|known| known == feature))
     }
 
     /// Returns the contexts that the user may use.
-    pub(crate) async fn all_contexts(&self) -> Result<Vec<String>, Error> {
+    pub(crate) async fn all_contexts(&self) -> Result<Vec<String>> {
         if let Some(embedded) = &self.embedded {
             return Ok(embedded.contexts());
         }
@@ -238,7 +238,7 @@ impl Executor {
     }
 
     /// Returns the contexts that are named, or else the current one.
-    pub(crate) fn contexts(&self, named: &[String]) -> Result<Vec<String>, Error> {
+    pub(crate) fn contexts(&self, named: &[String]) -> Result<Vec<String>> {
         let mut contexts = named.to_vec();
         if contexts.is_empty() {
             // Our current context says nothing about the contexts of a server.
@@ -260,7 +260,7 @@ impl Executor {
         &self,
         named: &[String],
         all_contexts: bool,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Vec<String>> {
         if all_contexts || (self.is_server() && named.is_empty()) {
             Ok(Vec::new())
         } else {
@@ -285,7 +285,7 @@ impl Executor {
         &self,
         named: &[String],
         namespace: Option<&String>,
-    ) -> Result<(Vec<String>, String), Error> {
+    ) -> Result<(Vec<String>, String)> {
         let contexts = self.contexts(named)?;
         if let Some(namespace) = namespace {
             return Ok((contexts, namespace.clone()));
@@ -360,13 +360,13 @@ impl Executor {
 
     /// Returns an executor in this process with the user's kubeconfig, for what a server does not
     /// tell of its clusters. The kubeconfig is not read before the first call.
-    pub(crate) async fn of_own_contexts(&self) -> Result<&Self, Error> {
+    pub(crate) async fn of_own_contexts(&self) -> Result<&Self> {
         let starting = async || Box::pin(Self::connecting(None)).await.map(Box::new);
         Ok(self.own.get_or_try_init(starting).await?)
     }
 
     /// Returns the version and the APIs of a cluster.
-    pub(crate) async fn describe(&self, context: &str) -> Result<GetClusterResponse, Error> {
+    pub(crate) async fn describe(&self, context: &str) -> Result<GetClusterResponse> {
         let request = GetClusterRequest { cluster: context.into(), access: None };
         let response = self.deployments.clone().get_cluster(request).await;
         response.map(tonic::Response::into_inner).map_err(Error::Refused)
@@ -383,7 +383,7 @@ impl Executor {
 
     /// Waits until an executor in this process has released its locks, and returns how the command
     /// has `ended`.
-    pub(crate) async fn finish<T>(self, ended: Result<T, Error>) -> Result<T, Error> {
+    pub(crate) async fn finish<T>(self, ended: Result<T>) -> Result<T> {
         let Some(embedded) = self.embedded else { return ended };
         embedded.finish().await;
         let is_of_store = |status: &Status| {
@@ -405,7 +405,7 @@ impl Executor {
 pub(crate) fn settings(
     kubeconfig: Option<&Path>,
     lock_namespace: Option<&str>,
-) -> Result<Settings, Error> {
+) -> Result<Settings> {
     let mut settings = Settings::default();
     settings.kubeconfig = find_kubeconfig(kubeconfig)?;
     settings.lock_namespace = lock_namespace.map_or(settings.lock_namespace, String::from);

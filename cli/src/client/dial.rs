@@ -12,7 +12,7 @@ use tonic::{
 use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
 
 use super::token::TokenFile;
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 pub(crate) type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
 
@@ -40,13 +40,13 @@ where
     BoxCloneSyncService::new(service.map_err(|error: S::Error| Status::from_error(error.into())))
 }
 
-pub(crate) async fn dial(server: Server<'_>) -> Result<Transport, Error> {
+pub(crate) async fn dial(server: Server<'_>) -> Result<Transport> {
     let tokens = server.token_file.map(|_| "the token of --token-file is");
     connect(server, tokens).await
 }
 
 /// `tokens` names the tokens that will be sent, if any, as the subject of a sentence.
-pub(crate) async fn connect(server: Server<'_>, tokens: Option<&str>) -> Result<Transport, Error> {
+pub(crate) async fn connect(server: Server<'_>, tokens: Option<&str>) -> Result<Transport> {
     let url = url(server.address, server.ca.is_some() || server.cert.is_some())?;
     let token_file = server.token_file.cloned();
     let (target, fallback) = match tokens {
@@ -82,7 +82,7 @@ pub(crate) async fn connect(server: Server<'_>, tokens: Option<&str>) -> Result<
     })))
 }
 
-fn endpoint(url: Uri, server: Server<'_>) -> Result<Endpoint, Error> {
+fn endpoint(url: Uri, server: Server<'_>) -> Result<Endpoint> {
     let endpoint = dial::endpoint(url);
     if endpoint.uri().scheme_str() != Some("https") {
         return Ok(endpoint);
@@ -103,7 +103,7 @@ fn endpoint(url: Uri, server: Server<'_>) -> Result<Endpoint, Error> {
     endpoint.tls_config(config).map_err(unusable)
 }
 
-fn targets_for_token(url: &Uri, tokens: &str) -> Result<(Uri, Option<Uri>), Error> {
+fn targets_for_token(url: &Uri, tokens: &str) -> Result<(Uri, Option<Uri>)> {
     dial::targets_for_token(url).ok_or_else(|| {
         Error::Usage(format!(
             "{url} is plaintext and not loopback, so {tokens} not sent; use https://, or a \
@@ -112,7 +112,7 @@ fn targets_for_token(url: &Uri, tokens: &str) -> Result<(Uri, Option<Uri>), Erro
     })
 }
 
-fn url(address: &str, has_tls_flags: bool) -> Result<Uri, Error> {
+fn url(address: &str, has_tls_flags: bool) -> Result<Uri> {
     dial::url(address, has_tls_flags).map_err(Error::usage)
 }
 

@@ -6,7 +6,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{GetRunRequest, GetRunResponse, ListRunsRequest, PlanStep, RunInfo};
 
 use super::connect::Executor;
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// Number of runs that are named if a prefix matches several.
 const NAMED: usize = 4;
@@ -14,7 +14,7 @@ const NAMED: usize = 4;
 /// Returns the id of the latest run of a deployment with this name that is no preview, or else what
 /// [`resolve`] does. The name comes first, since one such as `db` may also be the beginning of any
 /// run's id.
-pub(crate) async fn resolve_name(executor: &Executor, name: &str) -> Result<String, Error> {
+pub(crate) async fn resolve_name(executor: &Executor, name: &str) -> Result<String> {
     if name.is_empty() || uuid::Uuid::try_parse(name).is_ok() {
         return resolve(executor, name).await;
     }
@@ -35,7 +35,7 @@ pub(crate) async fn resolve_name(executor: &Executor, name: &str) -> Result<Stri
 
 /// Returns the id of the run that `prefix` stands for. An unknown one is returned as it is, for the
 /// executor to refuse.
-async fn resolve(executor: &Executor, prefix: &str) -> Result<String, Error> {
+async fn resolve(executor: &Executor, prefix: &str) -> Result<String> {
     if prefix.is_empty() {
         return Err(Error::Usage(
             "the id of the run is empty; `switchyard runs` lists the runs".into(),
@@ -60,7 +60,7 @@ async fn resolve(executor: &Executor, prefix: &str) -> Result<String, Error> {
     Ok(ids.pop().unwrap_or_else(|| prefix.to_owned()))
 }
 
-pub(crate) async fn get(executor: &Executor, prefix: &str) -> Result<GetRunResponse, Error> {
+pub(crate) async fn get(executor: &Executor, prefix: &str) -> Result<GetRunResponse> {
     let request = GetRunRequest { run_id: resolve(executor, prefix).await?, ..Default::default() };
     Ok(executor.client.clone().get_run(request).await.map_err(Error::Refused)?.into_inner())
 }
@@ -81,7 +81,7 @@ pub(crate) async fn outline(executor: &Executor, run_id: &str) -> Vec<PlanStep> 
 pub(crate) fn all(
     executor: &Executor,
     request: ListRunsRequest,
-) -> impl Stream<Item = Result<RunInfo, Error>> {
+) -> impl Stream<Item = Result<RunInfo>> {
     let pages = stream::try_unfold(Some(request), move |request| async move {
         let Some(request) = request else { return Ok::<_, Error>(None) };
         let page = executor

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use switchyard_proto::mask::{self, ALLOW_MASK, MASK};
 
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// Reports whether an object, given as JSON, is meant to have the mask.
 pub(crate) fn is_allowed_by(json: &str) -> bool {
@@ -14,7 +14,7 @@ pub(crate) fn is_allowed_by(json: &str) -> bool {
 
 /// Takes the values of a chart as JSON. A template may hash or encode the mask, so that the planner
 /// does not see it in any object.
-pub(crate) fn refuse_in_values(json: &str) -> Result<(), Error> {
+pub(crate) fn refuse_in_values(json: &str) -> Result<()> {
     if json.contains(MASK) && serde_json::from_str(json).is_ok_and(|values| is_within(&values)) {
         return Err(Error::Usage(format!(
             "the chart would be deployed with the mask {MASK} in place of a value; use the output \

@@ -13,12 +13,12 @@ use switchyard_proto::{
 use tonic::Status;
 
 use super::{connect::Executor, plan::default_namespace};
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 pub(crate) async fn list(
     executor: &Executor,
     filter: DeploymentFilter,
-) -> Result<Vec<ListDeploymentsResponse>, Error> {
+) -> Result<Vec<ListDeploymentsResponse>> {
     responses(executor, filter).await.map_err(Error::Refused)
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn only_one<'a>(
     listed: &'a [ListDeploymentsResponse],
     cluster: &str,
     filter: &DeploymentFilter,
-) -> Result<&'a v1::Deployment, Error> {
+) -> Result<&'a v1::Deployment> {
     let there = || listed.iter().filter(|response| response.cluster == cluster);
     if let Some(failed) = there().find(|response| !response.error.is_empty()) {
         return Err(Error::Cluster(format!("cluster {cluster} cannot be read: {}", failed.error)));
@@ -166,7 +166,7 @@ pub(crate) async fn status(
     name: &str,
     namespace: &str,
     clusters: Vec<String>,
-) -> Result<Vec<GetStatusResponse>, Error> {
+) -> Result<Vec<GetStatusResponse>> {
     // A filter without clusters stands for all of them.
     if clusters.is_empty() {
         return Ok(Vec::new());
@@ -186,7 +186,7 @@ pub(crate) async fn status(
 pub(crate) async fn statuses(
     executor: &Executor,
     filter: DeploymentFilter,
-) -> Result<Vec<GetStatusResponse>, Error> {
+) -> Result<Vec<GetStatusResponse>> {
     let request = GetStatusRequest { filter: Some(filter), ..Default::default() };
     let responses = executor.deployments.clone().get_status(request).await;
     responses.map_err(Error::Refused)?.into_inner().try_collect().await.map_err(Error::Refused)

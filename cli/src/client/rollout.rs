@@ -12,14 +12,14 @@ use super::{
     reconnect::{Outage, OutageListener, is_lost, is_passing},
 };
 use crate::{
-    error::{Error, OTHER_STORE},
+    error::{Error, OTHER_STORE, Result},
     view::rollout::View,
 };
 
 pub(crate) fn list(
     executor: &Executor,
     request: ListRolloutsRequest,
-) -> impl Stream<Item = Result<RolloutInfo, Error>> {
+) -> impl Stream<Item = Result<RolloutInfo>> {
     let pages = stream::try_unfold(Some(request), move |request| async move {
         let Some(request) = request else { return Ok::<_, Error>(None) };
         let page = executor
@@ -45,7 +45,7 @@ enum DryRunFilter {
 
 /// Returns the id of the rollout that a person means: the open or else the latest one of a
 /// deployment, or the one whose id begins so.
-pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, Error> {
+pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String> {
     if uuid::Uuid::try_parse(text).is_ok() {
         return Ok(text.to_owned());
     }
@@ -91,7 +91,7 @@ pub(crate) async fn get(
     executor: &Executor,
     id: &str,
     listener: &impl OutageListener,
-) -> Result<View, Error> {
+) -> Result<View> {
     let request = v1::GetRolloutRequest { rollout_id: id.into() };
     let state =
         executor.rollouts.clone().get_rollout(request).await.map_err(Error::Refused)?.into_inner();
@@ -113,7 +113,7 @@ pub(crate) async fn follow(
     is_done: fn(&View) -> bool,
     listener: &impl OutageListener,
     mut each: impl FnMut(&v1::WatchRolloutResponse),
-) -> Result<(), Error> {
+) -> Result<()> {
     let id = view.info.rollout_id.clone();
     let mut outage = Outage::default();
     loop {

@@ -21,7 +21,7 @@ use super::{
     messages::with_flags,
     reconnect::{Outage, OutageListener, is_lost, is_passing},
 };
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// A stream that was open for this long has worked, even if the run was silent.
 const STEADY: Duration = Duration::from_secs(10);
@@ -72,7 +72,7 @@ pub(crate) async fn follow(
     source: EventSource,
     (listener, stop): (&impl OutageListener, &CancellationToken),
     mut each: impl FnMut(ExecuteResponse),
-) -> Result<(), Error> {
+) -> Result<()> {
     let (call, run_id) = match source {
         EventSource::Start(_) if stop.is_cancelled() => return Err(Error::Interrupted),
         EventSource::Start(call) => (Some((call, uuid::Uuid::new_v4().to_string())), None),
@@ -215,7 +215,7 @@ pub(crate) async fn events(
     source: EventSource,
     listener: &impl OutageListener,
     stop: &CancellationToken,
-) -> Result<Vec<ExecuteResponse>, Error> {
+) -> Result<Vec<ExecuteResponse>> {
     let mut events = Vec::new();
     follow(executor, source, (listener, stop), |event| events.push(event)).await?;
     Ok(events)

@@ -11,7 +11,7 @@ use std::{
 use http::HeaderValue;
 use switchyard_service::encoding;
 
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// No token is this large, and the file may be endless.
 const MAX_BYTES: u64 = 64 << 10;
@@ -30,7 +30,7 @@ impl TokenFile {
 
     /// Returns the `authorization` header. A regular file is read each time, because tokens are
     /// rotated.
-    pub(crate) fn header(&self) -> Result<HeaderValue, Error> {
+    pub(crate) fn header(&self) -> Result<HeaderValue> {
         if let Some(header) = self.piped.get() {
             return Ok(header.clone());
         }

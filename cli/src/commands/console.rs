@@ -18,7 +18,7 @@ use crate::{
     client::connect::Executor,
     console::{self, Console, Login, Settings},
     deployment::given,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     input::{files, fleet::Fleet},
     interrupt::interruptible,
     output::Screen,
@@ -28,13 +28,13 @@ pub(super) async fn run(
     args: &ConsoleArgs,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let executor = interruptible(stop, executor_for(args, screen)).await?;
     let ended = serve(args, &executor, screen, stop).await;
     connect::finish_with_webhooks(executor, ended, screen).await
 }
 
-async fn executor_for(args: &ConsoleArgs, screen: &Screen) -> Result<Executor, Error> {
+async fn executor_for(args: &ConsoleArgs, screen: &Screen) -> Result<Executor> {
     if let Some(url) = &args.executor.url
         && args.flags.proxy_url.is_some()
     {
@@ -50,7 +50,7 @@ async fn serve(
     executor: &Executor,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let login = if args.flags.proxy_url.is_some() { Login::Token } else { Login::Code };
     interruptible(stop, check_access(executor, login)).await?;
     let settings = Settings {
@@ -96,7 +96,7 @@ async fn serve(
 }
 
 /// Fails if the executor would refuse every page, or would check no user's token.
-async fn check_access(executor: &Executor, login: Login) -> Result<(), Error> {
+async fn check_access(executor: &Executor, login: Login) -> Result<()> {
     match (executor.has_feature("callers").await, login) {
         (Err(Error::Refused(status)), Login::Token) if status.code() == Code::Unauthenticated => {
             Ok(())
@@ -112,11 +112,7 @@ async fn check_access(executor: &Executor, login: Login) -> Result<(), Error> {
 
 /// Returns the clusters to show; none for all. Only those are contacted, since each context may ask
 /// for a login.
-async fn contexts(
-    args: &ConsoleArgs,
-    executor: &Executor,
-    login: Login,
-) -> Result<Vec<String>, Error> {
+async fn contexts(args: &ConsoleArgs, executor: &Executor, login: Login) -> Result<Vec<String>> {
     match &args.fleet {
         Some(_) if login == Login::Token => Err(Error::Usage(
             "--fleet: with --proxy-url, each user sees the clusters that they may read; narrow \
@@ -131,7 +127,7 @@ async fn contexts(
     }
 }
 
-async fn members(path: &Path, executor: &Executor) -> Result<Vec<String>, Error> {
+async fn members(path: &Path, executor: &Executor) -> Result<Vec<String>> {
     let fleet = Fleet::of(files::one_file(path).await?, path)?;
     given::contexts_of(&fleet, executor).await
 }

@@ -12,7 +12,7 @@ use crate::{
         rollout::start::Staged,
         subcommand::{DeployVerb, Subcommand},
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     input::{
         deployment_source::{DeploymentSource, FromHelm},
         fleet::Fleet,
@@ -23,11 +23,7 @@ use crate::{
 };
 
 impl Subcommand {
-    pub(super) async fn run(
-        &self,
-        screen: &Screen,
-        stop: &CancellationToken,
-    ) -> Result<Exit, Error> {
+    pub(super) async fn run(&self, screen: &Screen, stop: &CancellationToken) -> Result<Exit> {
         let Self { flags, .. } = self;
         let input = &flags.input;
         let is_json = flags.output.is_json();
@@ -73,7 +69,7 @@ impl Subcommand {
         connect::finish_with_webhooks(executor, ended, screen).await
     }
 
-    async fn source(&self, sops: &mut Sops<'_>) -> Result<DeploymentSource, Error> {
+    async fn source(&self, sops: &mut Sops<'_>) -> Result<DeploymentSource> {
         let Self { flags, apply, .. } = self;
         let input = &flags.input;
         if given::chart_reference(input)?.is_some() && !input.has_name() {
@@ -114,7 +110,7 @@ impl Subcommand {
         fleet: Option<Fleet>,
         executor: &Executor,
         stop: &CancellationToken,
-    ) -> Result<Deployment<'a>, Error> {
+    ) -> Result<Deployment<'a>> {
         let Self { flags, apply, remove, .. } = self;
         let input = &flags.input;
         let named = match &fleet {
@@ -159,6 +155,6 @@ impl Subcommand {
     }
 }
 
-fn usage<T>(text: &str) -> Result<T, Error> {
+fn usage<T>(text: &str) -> Result<T> {
     Err(Error::Usage(text.into()))
 }

@@ -19,7 +19,7 @@ use crate::{
         run::{self, EventSource, Method, RunCall},
     },
     deployment::given,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{DriftReport, Screen, html::file::ReportFile},
     view::{
@@ -50,7 +50,7 @@ pub(super) async fn run(
     drift: &Drift,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let page = ReportFile::of_flag(flags.report.as_deref(), screen)?;
     let starting =
         connect::executor(&flags.executor, &flags.input.credentials, Need::Nothing, None, screen);
@@ -63,7 +63,7 @@ pub(super) async fn run(
 }
 
 impl DriftCheck<'_> {
-    async fn all(&self, drift: &Drift, page: Option<ReportFile>) -> Result<Exit, Error> {
+    async fn all(&self, drift: &Drift, page: Option<ReportFile>) -> Result<Exit> {
         let filter = self.filter(drift).await?;
         let listed = records::list(self.executor, filter.clone()).await?;
         for ListDeploymentsResponse { cluster, warning, .. } in
@@ -119,7 +119,7 @@ impl DriftCheck<'_> {
         written.map(|()| verdict.exit())
     }
 
-    async fn filter(&self, drift: &Drift) -> Result<DeploymentFilter, Error> {
+    async fn filter(&self, drift: &Drift) -> Result<DeploymentFilter> {
         let input = &self.flags.input;
         let clusters = if input.contexts.is_empty()
             && input.fleet.is_some()
@@ -142,7 +142,7 @@ impl DriftCheck<'_> {
         &self,
         comparisons: &'c [Vec<ClusterRevision<'c>>],
         mut each: impl FnMut(&'c [ClusterRevision<'c>], DriftResult),
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let most = if self.executor.is_server() { AT_ONCE_ON_A_SERVER } else { AT_ONCE };
         let widest = comparisons.iter().map(Vec::len).max().unwrap_or(1);
         let compare =
@@ -210,7 +210,7 @@ impl DriftCheck<'_> {
         })
     }
 
-    async fn compare(&self, chosen: &[ClusterRevision<'_>]) -> Result<Vec<ExecuteResponse>, Error> {
+    async fn compare(&self, chosen: &[ClusterRevision<'_>]) -> Result<Vec<ExecuteResponse>> {
         let is_repair = chosen.iter().all(ClusterRevision::was_deployed_in_full);
         let defaults = args::for_current_revision(&self.apply.permissions(), is_repair);
         let options = self.flags.override_defaults(self.apply, defaults);
@@ -227,7 +227,7 @@ impl DriftCheck<'_> {
     }
 
     /// One deployment that cannot be compared does not keep the others from it.
-    fn found(&self, result: Result<Vec<ExecuteResponse>, Error>) -> Result<DriftResult, Error> {
+    fn found(&self, result: Result<Vec<ExecuteResponse>>) -> Result<DriftResult> {
         match result {
             _ if self.stop.is_cancelled() => Err(Error::Interrupted),
             Ok(events) => Ok(DriftResult::Compared(events)),

@@ -9,16 +9,12 @@ use super::render::print_content;
 use crate::{
     args::{ContentArg, Get},
     client::{connect::Executor, records, revisions},
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{Screen, objects},
 };
 
-pub(super) async fn run(
-    flags: &Get,
-    screen: &Screen,
-    stop: &CancellationToken,
-) -> Result<Exit, Error> {
+pub(super) async fn run(flags: &Get, screen: &Screen, stop: &CancellationToken) -> Result<Exit> {
     let server = flags.url.as_deref().map(|url| flags.credentials.at(url));
     let starting =
         Executor::reading(server, flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref());
@@ -27,7 +23,7 @@ pub(super) async fn run(
     executor.finish(ended).await
 }
 
-async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit, Error> {
+async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit> {
     let name = flags.name.not_empty()?;
     let filter = DeploymentFilter {
         clusters: executor.contexts(flags.context.as_slice())?,

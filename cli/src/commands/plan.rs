@@ -11,7 +11,7 @@ use crate::{
     args::{Input, Offline, Output, PlanFormat, connect},
     client::{connect::Executor, plan::Plan},
     deployment::{Deployment, PLACEHOLDER, given, patches},
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     input::{
         deployment_source::DeploymentSource,
         fleet::Fleet,
@@ -43,7 +43,7 @@ pub(super) async fn validate(
     offline: &Offline,
     output: Output,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let (plan, strategy) =
         planned(input, offline, PlanPurpose::Validate, output.is_json(), screen).await?;
     if let Some(strategy) = strategy {
@@ -61,11 +61,7 @@ pub(super) async fn validate(
 
 /// Fails if a rollout would be refused for lack of a test hook, and warns of clusters that would
 /// get nothing.
-pub(super) fn check_stages(
-    strategy: &v1::Strategy,
-    plan: &Plan,
-    screen: &Screen,
-) -> Result<(), Error> {
+pub(super) fn check_stages(strategy: &v1::Strategy, plan: &Plan, screen: &Screen) -> Result<()> {
     if !strategy.without_stage.is_empty() {
         screen.warn(&in_no_stage(&strategy.without_stage, 0));
     }
@@ -95,7 +91,7 @@ pub(super) async fn plan(
     offline: &Offline,
     format: PlanFormat,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let (plan, strategy) =
         planned(input, offline, PlanPurpose::Plan, format == PlanFormat::Json, screen).await?;
     if let Some(strategy) = strategy {
@@ -145,7 +141,7 @@ pub(super) async fn planned(
     purpose: PlanPurpose,
     is_json: bool,
     screen: &Screen,
-) -> Result<(Plan, Option<v1::Strategy>), Error> {
+) -> Result<(Plan, Option<v1::Strategy>)> {
     let kubeconfig = offline.kubeconfig.as_deref();
     let mut sops = Sops::new(purpose.without_key(), screen);
     let source = match given::chart(input, &mut sops).await? {

@@ -12,7 +12,7 @@ pub(super) use self::named::place;
 use crate::{
     args::{Apply, Command, Remove},
     deployment::subcommand::{DeployVerb, Subcommand},
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::Screen,
 };
@@ -21,7 +21,7 @@ pub(super) async fn run(
     command: Command,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let (project, subcommand) = match command {
         Command::Validate { input, project, offline, output } => {
             return interruptible(

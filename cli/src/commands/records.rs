@@ -11,7 +11,7 @@ use crate::{
         connect::Executor,
         records::{self, not_in_namespace},
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{Screen, json, text},
 };
@@ -30,7 +30,7 @@ pub(super) async fn run(
     task: RecordsQuery,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let (flags, mut filter) = match &task {
         RecordsQuery::List(List { selector, clusters }) => (
             clusters,
@@ -89,7 +89,7 @@ async fn list(
     filter: DeploymentFilter,
     flags: &Clusters,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let responses = records::list(executor, filter).await?;
     let exit = note(&responses, flags, screen);
     if flags.output.is_json() {
@@ -108,7 +108,7 @@ async fn history(
     filter: DeploymentFilter,
     flags: &Clusters,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let responses = records::list(executor, filter.clone()).await?;
     let exit = note(&responses, flags, screen);
     if responses.iter().all(|response| !response.warning.is_empty()) {
@@ -157,7 +157,7 @@ async fn status(
     flags: &Clusters,
     watches: bool,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let mut view = StatusView::new(screen, flags, watches);
     loop {
         let began = std::time::Instant::now();

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::{
     args::{self, connect},
     client::connect::Executor,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     output::{Screen, json, text},
 };
 
@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// Maximum number of such requests in flight.
 const AT_ONCE: usize = 16;
 
-pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit, Error> {
+pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit> {
     let request = ListModelsRequest { model: flags.model.clone().unwrap_or_default() };
     let response =
         connect::registry(flags).await?.list_models(request).await.map_err(Error::Refused)?;
@@ -41,7 +41,7 @@ pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit, 
     Ok(Exit::Done)
 }
 
-pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit, Error> {
+pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit> {
     let is_read = |path: &std::path::Path| {
         path.extension().is_some_and(|extension| {
             ["json", "yaml", "yml"].iter().any(|known| extension == *known)

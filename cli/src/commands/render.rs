@@ -9,7 +9,7 @@ use crate::{
     args::{ObjectOutput, Render, connect},
     client::{connect::Executor, plan::Plan},
     deployment::{Calls, Deployment, given, patches},
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     input::{
         deployment_source::DeploymentSource,
         sops::{Sops, WithoutKey},
@@ -18,11 +18,7 @@ use crate::{
     output::{Screen, objects, text},
 };
 
-pub(super) async fn run(
-    flags: &Render,
-    screen: &Screen,
-    stop: &CancellationToken,
-) -> Result<Exit, Error> {
+pub(super) async fn run(flags: &Render, screen: &Screen, stop: &CancellationToken) -> Result<Exit> {
     let Render { input, without_cluster, output, .. } = flags;
     let is_offline = flags.offline || without_cluster.describes_cluster();
     let plan = if is_offline || given::chart_reference(input)?.is_none() {
@@ -50,7 +46,7 @@ async fn of_chart(
     executor: &Executor,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Plan, Error> {
+) -> Result<Plan> {
     let input = &flags.input;
     let is_json = flags.output.is_json();
     let offline = "--offline renders it without a cluster";

@@ -17,7 +17,7 @@ use crate::{
         origin::Origin,
         session::{Mode, Session},
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{Screen, html::file::ReportFile},
 };
@@ -31,7 +31,7 @@ pub(super) async fn run(
     approval: &Approval,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let mode = Mode::of(approval, Stdin::Free)?;
     let report = ReportFile::of_flag(flags.report.as_deref(), screen)?;
     let need = if mode.only_shows() { Need::Nothing } else { Need::Record };
@@ -78,7 +78,7 @@ pub(super) async fn run(
 fn filter(
     args::RunArgs { input, .. }: &args::RunArgs,
     executor: &Executor,
-) -> Result<DeploymentFilter, Error> {
+) -> Result<DeploymentFilter> {
     Ok(DeploymentFilter {
         clusters: executor.contexts(&input.contexts)?,
         name: input.name.not_empty()?.to_owned(),

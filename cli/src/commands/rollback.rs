@@ -17,7 +17,7 @@ use crate::{
         origin::Origin,
         session::{Mode, Session},
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{Screen, html::file::ReportFile},
     view::names::{REVISION, ROLLBACK_TO},
@@ -27,7 +27,7 @@ pub(super) async fn run(
     flags: &args::Rollback,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     if flags.name.get().is_none() && flags.to().is_none() {
         return Err(Error::Usage("name the deployment, as in `switchyard rollback NAME`".into()));
     }
@@ -78,7 +78,7 @@ async fn of_run(
     executor: &Executor,
     flags: &args::Rollback,
     screen: &Screen,
-) -> Result<(Origin<'static>, String), Error> {
+) -> Result<(Origin<'static>, String)> {
     let GetRunResponse { run, header, .. } =
         earlier(executor, flags.to().unwrap_or_default()).await?;
     let run = run.unwrap_or_default();
@@ -99,7 +99,7 @@ async fn of_revisions(
     flags: &args::Rollback,
     name: &str,
     screen: &Screen,
-) -> Result<(Origin<'static>, String), Error> {
+) -> Result<(Origin<'static>, String)> {
     let not_a_number = |to| {
         Error::Usage(format!(
             "--to {to} is not the number of a revision; leave out the name to name a run"
@@ -197,7 +197,7 @@ fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision,
     })
 }
 
-async fn earlier(executor: &Executor, run: &str) -> Result<GetRunResponse, Error> {
+async fn earlier(executor: &Executor, run: &str) -> Result<GetRunResponse> {
     if !executor.has_feature("store").await? {
         return Err(Error::Usage(
             "this executor keeps no plans; a rollback needs one that runs with --store".into(),

@@ -14,7 +14,7 @@ use crate::{
         approval::{Stdin, Terminal},
         rollout::{follow::RolloutFollower, report},
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{
         self, Format, Screen,
@@ -28,7 +28,7 @@ pub(super) async fn run(
     command: RolloutSubcommand,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let (name, format) = match &command {
         RolloutSubcommand::List { .. } => ("", Format::Text),
         RolloutSubcommand::Report { rollout, .. } => (rollout.as_str(), Format::Text),
@@ -95,7 +95,7 @@ pub(super) async fn bring_to_rest(
     id: &str,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<(), Error> {
+) -> Result<()> {
     let view = rollout::get(executor, id, screen).await?;
     if view.is_at_rest() {
         return Ok(());
@@ -110,7 +110,7 @@ pub(super) async fn bring_to_rest(
 }
 
 /// Only the subcommands that let the rollout go on need a kubeconfig.
-async fn executor_for(command: &RolloutSubcommand, screen: &Screen) -> Result<Executor, Error> {
+async fn executor_for(command: &RolloutSubcommand, screen: &Screen) -> Result<Executor> {
     match command {
         RolloutSubcommand::List { history, .. } | RolloutSubcommand::Report { history, .. } => {
             connect::history(history, None, screen).await
@@ -136,7 +136,7 @@ async fn list(
     max: usize,
     is_json: bool,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let all: Vec<_> =
         rollout::list(executor, request).take(max.saturating_add(1)).try_collect().await?;
     let shown = &all[..all.len().min(max)];
@@ -155,10 +155,7 @@ async fn list(
     Ok(Exit::Done)
 }
 
-async fn act(
-    command: &RolloutSubcommand,
-    mut follower: RolloutFollower<'_>,
-) -> Result<Exit, Error> {
+async fn act(command: &RolloutSubcommand, mut follower: RolloutFollower<'_>) -> Result<Exit> {
     let exit = match command {
         RolloutSubcommand::Status(_) | RolloutSubcommand::List { .. } => Exit::Done,
         RolloutSubcommand::Report { output, .. } => {
@@ -219,10 +216,7 @@ async fn act(
 }
 
 /// Shows the events of the rollout from the first one on. An interrupt only stops watching.
-async fn watch(
-    follower: &mut RolloutFollower<'_>,
-    is_done: fn(&View) -> bool,
-) -> Result<Exit, Error> {
+async fn watch(follower: &mut RolloutFollower<'_>, is_done: fn(&View) -> bool) -> Result<Exit> {
     if follower.view.is_unattended {
         follower.screen.say(output::UNATTENDED);
     }

@@ -17,7 +17,7 @@ use crate::{
         run::{EventSource, events},
     },
     deployment::session,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{
         self, Live, Screen,
@@ -32,7 +32,7 @@ pub(super) async fn list(
     filters: &Filters,
     output: Output,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let (runs, has_more) = newest(executor, filters).await?;
     if output.is_json() {
         for run in &runs {
@@ -60,7 +60,7 @@ pub(super) async fn report(
     path: Option<PathBuf>,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let run_id = interruptible(stop, history::resolve_name(executor, run)).await?;
     let run = interruptible(stop, history::get(executor, &run_id)).await?.run.unwrap_or_default();
     let path = path.unwrap_or_else(|| page_name("run", &run.run_id).into());
@@ -83,7 +83,7 @@ pub(super) async fn watch(
     output: RunOutput,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let report = ReportFile::of_flag(report, screen)?;
     let run_id = interruptible(stop, history::resolve_name(executor, run)).await?;
     let mut live = Live::new(&[], screen).format(output.format).diffs(true);
@@ -104,7 +104,7 @@ pub(super) async fn cancel(
     reason: String,
     output: Output,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let request = CancelRunRequest { run_id: history::resolve_name(executor, run).await?, reason };
     let mut client = executor.client.clone();
     let run = client
@@ -119,7 +119,7 @@ pub(super) async fn cancel(
 }
 
 /// Returns the newest runs that pass the filters, and whether there are more.
-async fn newest(executor: &Executor, filters: &Filters) -> Result<(Vec<RunInfo>, bool), Error> {
+async fn newest(executor: &Executor, filters: &Filters) -> Result<(Vec<RunInfo>, bool)> {
     let mut request = filters.request();
     request.page_size = u32::try_from(filters.max).unwrap_or(u32::MAX).saturating_add(1);
     if let Some(before) = &filters.before {

@@ -7,7 +7,10 @@ use std::{
     sync::Arc,
 };
 
-use crate::{error::Error, output::Screen};
+use crate::{
+    error::{Error, Result},
+    output::Screen,
+};
 
 /// What standard input is used for.
 #[derive(Clone, Copy)]
@@ -28,7 +31,7 @@ impl From<File> for Terminal {
 
 impl Terminal {
     /// Returns the terminal, also if standard input carries the files.
-    pub(crate) fn open(stdin: Stdin) -> Result<Self, Error> {
+    pub(crate) fn open(stdin: Stdin) -> Result<Self> {
         let file = match stdin {
             Stdin::HasInput => File::open("/dev/tty"),
             Stdin::Free => io::stdin().as_fd().try_clone_to_owned().map(File::from),
@@ -39,7 +42,7 @@ impl Terminal {
         file.map(Self::from).ok_or_else(|| Error::Usage(none.into()))
     }
 
-    pub(crate) async fn ask(&self, question: &str, screen: &Screen) -> Result<(), Error> {
+    pub(crate) async fn ask(&self, question: &str, screen: &Screen) -> Result<()> {
         screen.prompt(&format!("{question} [y/N] "));
 
         // A larger buffer could take the answer to the next question with it.

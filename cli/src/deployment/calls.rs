@@ -11,7 +11,7 @@ use crate::{
         plan::{self, Plan},
         run::{self, EventSource, Method, RunCall},
     },
-    error::Error,
+    error::{Error, Result},
     output::Screen,
 };
 
@@ -26,7 +26,7 @@ pub(crate) struct Calls<'a> {
 
 impl Calls<'_> {
     /// Returns a plan. Its problems are shown, and its warnings are not.
-    pub(super) async fn plan(self, request: &PlanRequest) -> Result<Plan, Error> {
+    pub(super) async fn plan(self, request: &PlanRequest) -> Result<Plan> {
         match plan::plan(self.planner, request.clone()).await {
             Ok(plan) => Ok(plan),
             refused => show_findings(refused, request, self.is_json, self.screen),
@@ -38,7 +38,7 @@ impl Calls<'_> {
         request: &PlanRequest,
         sources: Vec<PlanSource>,
         method: Method,
-    ) -> Result<Vec<ExecuteResponse>, Error> {
+    ) -> Result<Vec<ExecuteResponse>> {
         let parts = self.plan(request).await?.parts;
         let call = RunCall {
             follow_up: None,

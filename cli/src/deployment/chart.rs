@@ -26,7 +26,7 @@ use crate::{
         plan::{Plan, default_namespace, only_report_left_overs},
         plan_sources,
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     input::{
         chart::{
             Chart, ChartCluster, DescribedCluster, Manifests, Release, WithCrds,
@@ -73,7 +73,7 @@ pub(super) async fn request<'a>(
     source: &ChartSource,
     mut request: PlannerRequest<'a>,
     groups: &[ClusterGroup],
-) -> Result<(PlannerRequest<'a>, Rendered<'a>), Error> {
+) -> Result<(PlannerRequest<'a>, Rendered<'a>)> {
     let message = &request.message;
     let search = history::search_of(message);
     // Before any name goes to helm or into a URL, the planner has to accept it.
@@ -144,7 +144,7 @@ impl Renderer<'_> {
         &self,
         context: &str,
         group: &ClusterGroup,
-    ) -> Result<(v1::FileGroup, OnCluster), Error> {
+    ) -> Result<(v1::FileGroup, OnCluster)> {
         let &Self { calls, chart, source, request, .. } = self;
         let options = &source.options;
         let mut release = Release {
@@ -264,7 +264,7 @@ impl Renderer<'_> {
     }
 
     /// Returns a client for the cluster, unless a release of Helm is in the way there.
-    async fn connect(&self, context: &str) -> Result<ChartCluster, Error> {
+    async fn connect(&self, context: &str) -> Result<ChartCluster> {
         // If the cluster cannot be used, reading the history gives the better error.
         self.histories.wait().await;
         let client = from_helm::client(self.calls.executor, context).await?;
@@ -276,7 +276,7 @@ impl Renderer<'_> {
 
     /// Returns a cluster of `--executor`. The server itself refuses a run if a release of Helm is
     /// in the way.
-    async fn connect_through_server(&self, context: &str) -> Result<ChartCluster, Error> {
+    async fn connect_through_server(&self, context: &str) -> Result<ChartCluster> {
         let Calls { executor, screen, .. } = self.calls;
         if self.source.from_helm != FromHelm::No {
             // If the cluster cannot be used, reading the history gives the better error.
@@ -299,7 +299,7 @@ impl Renderer<'_> {
         cluster: &ChartCluster,
         release: &Release,
         context: &str,
-    ) -> Result<Option<Manifests>, Error> {
+    ) -> Result<Option<Manifests>> {
         let view = self.chart.with_crds(cluster, release, Some(&[])).await?;
         Ok(self.render_ahead(release, context, view.as_ref()).await)
     }
@@ -391,10 +391,7 @@ impl Rendered<'_> {
     }
 
     /// Does what has to come before the run. Reports whether that has written anything.
-    pub(super) async fn before(
-        &self,
-        expectations: &mut Vec<v1::Expectation>,
-    ) -> Result<bool, Error> {
+    pub(super) async fn before(&self, expectations: &mut Vec<v1::Expectation>) -> Result<bool> {
         let mut has_written = false;
         for takeover in self.clusters.iter().filter_map(|cluster| cluster.takeover.as_ref()) {
             has_written |= takeover

@@ -27,7 +27,7 @@ use crate::{
         records,
         run::Method,
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     input::{
         chart::{
             Release, output,
@@ -60,7 +60,7 @@ pub(super) struct Takeover {
     source: PlanSource,
 }
 
-pub(super) async fn client(executor: &Executor, context: &str) -> Result<kube::Client, Error> {
+pub(super) async fn client(executor: &Executor, context: &str) -> Result<kube::Client> {
     executor
         .cluster(context)
         .await
@@ -72,7 +72,7 @@ pub(crate) async fn refuse_releases(
     executor: &Executor,
     request: &PlanRequest,
     contexts: &[String],
-) -> Result<(), Error> {
+) -> Result<()> {
     let checks = contexts.iter().map(async |context| {
         refuse_release(&client(executor, context).await?, request, context).await
     });
@@ -86,7 +86,7 @@ pub(super) async fn refuse_release(
     client: &kube::Client,
     request: &PlanRequest,
     context: &str,
-) -> Result<(), Error> {
+) -> Result<()> {
     let name = &request.name;
     let namespace = default_namespace(request);
     if !request.instance.is_empty()
@@ -160,7 +160,7 @@ impl Takeover {
         release: &Release,
         history: &mut DeploymentHistory,
         from_helm: FromHelm,
-    ) -> Result<Option<Self>, Error> {
+    ) -> Result<Option<Self>> {
         let Release { name, namespace, .. } = release;
         let label = format!(
             "Helm release {namespace}/{name} on cluster {}",
@@ -219,7 +219,7 @@ impl Takeover {
         calls: Calls<'_>,
         new: &PlanRequest,
         helm_release: bool,
-    ) -> Result<v1::HelmRelease, Error> {
+    ) -> Result<v1::HelmRelease> {
         let stored = &self.revisions[0];
         let chart = chart_of(stored);
         let RunOptions { history_max, step_timeout, require_ready, .. } =
@@ -255,7 +255,7 @@ impl Takeover {
         new: PlanRequest,
         source: &PlanSource,
         ours: &[ObjectRef],
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         self.source = PlanSource { is_install: None, replaces: None, ..source.clone() };
         let options = RunOptions {
             force_conflicts: new.options.as_ref().is_some_and(|options| options.force_conflicts),
@@ -324,7 +324,7 @@ impl Takeover {
         results: &[&'r TargetResult],
         staying: &HashSet<String>,
         ours: &[ObjectRef],
-    ) -> Result<(Vec<&'r TargetResult>, Option<&'r TargetResult>), Error> {
+    ) -> Result<(Vec<&'r TargetResult>, Option<&'r TargetResult>)> {
         let mut dropped = Vec::new();
         let mut common = None;
         for &result in results {
@@ -358,7 +358,7 @@ impl Takeover {
     }
 
     /// Reports whether there was anything to adopt.
-    pub(super) async fn adopt_dropped(&self, calls: Calls<'_>) -> Result<bool, Error> {
+    pub(super) async fn adopt_dropped(&self, calls: Calls<'_>) -> Result<bool> {
         for request in &self.dropped {
             let events = calls.events(request, vec![self.source.clone()], Method::Execute).await?;
             let run = Run::read(&[], &events);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     args,
     client::connect::Executor,
-    error::Error,
+    error::{Error, Result},
     input::{
         chart::values::Values,
         deployment_source::{ChartSource, DeploymentSource, read_manifests},
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Returns the chart that the input names: that of `--chart`, or a chart's folder after `-f`.
-pub(crate) fn chart_reference(input: &args::Input) -> Result<Option<&Path>, Error> {
+pub(crate) fn chart_reference(input: &args::Input) -> Result<Option<&Path>> {
     let folder = input.files.iter().find(|path| path.join("Chart.yaml").is_file());
     let problem = match (&input.chart.reference, folder) {
         (Some(_), _) if !input.files.is_empty() => {
@@ -39,7 +39,7 @@ pub(crate) fn chart_reference(input: &args::Input) -> Result<Option<&Path>, Erro
 pub(crate) async fn chart(
     input: &args::Input,
     sops: &mut Sops<'_>,
-) -> Result<Option<Box<ChartSource>>, Error> {
+) -> Result<Option<Box<ChartSource>>> {
     let Some(reference) = chart_reference(input)? else { return Ok(None) };
 
     let options = input.chart.options();
@@ -48,10 +48,7 @@ pub(crate) async fn chart(
 }
 
 /// Reads the files of the input, downloads its URLs, and builds its kustomize folders.
-pub(crate) async fn files(
-    input: &args::Input,
-    sops: &mut Sops<'_>,
-) -> Result<DeploymentSource, Error> {
+pub(crate) async fn files(input: &args::Input, sops: &mut Sops<'_>) -> Result<DeploymentSource> {
     if input.is_empty() {
         let advice = "name the input with -f FILE, -f FOLDER, -f -, -k FOLDER or --chart CHART";
         return Err(Error::Usage(advice.into()));
@@ -70,7 +67,7 @@ pub(crate) async fn files(
 }
 
 /// Returns `None` without `--fleet`.
-pub(crate) async fn fleet(input: &args::Input) -> Result<Option<Fleet>, Error> {
+pub(crate) async fn fleet(input: &args::Input) -> Result<Option<Fleet>> {
     let Some(path) = input.fleet.as_deref() else { return Ok(None) };
     if path == Path::new("-") {
         return Err(Error::Usage("--fleet takes a file, not standard input".into()));
@@ -84,6 +81,6 @@ pub(crate) async fn fleet(input: &args::Input) -> Result<Option<Fleet>, Error> {
 }
 
 /// Returns the members of a fleet among the executor's contexts.
-pub(crate) async fn contexts_of(fleet: &Fleet, executor: &Executor) -> Result<Vec<String>, Error> {
+pub(crate) async fn contexts_of(fleet: &Fleet, executor: &Executor) -> Result<Vec<String>> {
     Ok(fleet.members(executor.all_contexts().await?)?)
 }

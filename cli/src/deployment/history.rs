@@ -14,7 +14,7 @@ use crate::{
         records,
         run::Method,
     },
-    error::Error,
+    error::{Error, Result},
     input::chart::release,
     view::run::Run,
 };
@@ -92,7 +92,7 @@ pub(super) async fn list(
     calls: Calls<'_>,
     search: &PlanRequest,
     id: &str,
-) -> Result<Vec<v1::ListDeploymentsResponse>, Error> {
+) -> Result<Vec<v1::ListDeploymentsResponse>> {
     let filter = v1::DeploymentFilter {
         clusters: search.clusters.clone(),
         name: id.to_owned(),
@@ -110,7 +110,7 @@ pub(super) async fn read(
     id: &str,
     listed: &[v1::ListDeploymentsResponse],
     needs_objects: bool,
-) -> Result<HashMap<String, DeploymentHistory>, Error> {
+) -> Result<HashMap<String, DeploymentHistory>> {
     let mut deployments = HashMap::new();
     for response in listed {
         // Copies in other namespaces may have had this default namespace too.
@@ -236,11 +236,7 @@ fn with_values(deployment: &v1::Deployment) -> Option<&v1::Revision> {
 }
 
 /// Returns the objects that the deployment with this id has.
-async fn objects(
-    calls: Calls<'_>,
-    mut search: PlanRequest,
-    id: &str,
-) -> Result<Vec<v1::LeftOver>, Error> {
+async fn objects(calls: Calls<'_>, mut search: PlanRequest, id: &str) -> Result<Vec<v1::LeftOver>> {
     let events = calls.events(&search, Vec::new(), Method::Compare).await?;
     let run = Run::read(&[], &events);
     let mut left_overs: Vec<_> = run.left_overs.iter().copied().cloned().collect();

@@ -14,7 +14,7 @@ use crate::{
         plan::{self, Plan, Refusal},
     },
     digest::Digest,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     output::{Format, Screen},
     view::{names::target_name, run::Run},
 };
@@ -101,7 +101,7 @@ impl Origin<'_> {
         dry_run: bool,
         is_json: bool,
         screen: &Screen,
-    ) -> Result<Plan, Error> {
+    ) -> Result<Plan> {
         match self {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
                 request.message.dry_run = dry_run;
@@ -125,7 +125,7 @@ impl Origin<'_> {
     }
 
     /// Returns the plan for the run that follows a preview, whose findings have been shown.
-    pub(crate) async fn plan_again(&mut self) -> Result<Plan, Error> {
+    pub(crate) async fn plan_again(&mut self) -> Result<Plan> {
         match self {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
                 let message =
@@ -151,7 +151,7 @@ impl Origin<'_> {
     }
 
     /// Does what has to come before the run. Reports whether that has written anything.
-    pub(crate) async fn before_run(&self, hold: &mut Hold) -> Result<bool, Error> {
+    pub(crate) async fn before_run(&self, hold: &mut Hold) -> Result<bool> {
         let Self::Chart(_, rendered) = self else { return Ok(false) };
         match hold {
             Hold::Tokens(expectations) => rendered.before(expectations).await,
@@ -223,7 +223,7 @@ impl Origin<'_> {
 
 /// Fails if there are namespaced objects and none is in the namespace that the user has named. They
 /// would otherwise be deployed where the user does not expect them.
-fn check_namespace(plan: &Plan, setting: &str, named: &str) -> Result<(), Error> {
+fn check_namespace(plan: &Plan, setting: &str, named: &str) -> Result<()> {
     let namespaces =
         plan.steps.iter().filter_map(|step| Some(step.object.as_ref()?.namespace.as_str()));
     let namespaces: Vec<_> = namespaces.filter(|namespace| !namespace.is_empty()).collect();

@@ -9,7 +9,7 @@ use switchyard_proto::v1::{ClusterInfo, DeploymentFilter, ListDeploymentsRespons
 
 use crate::{
     client::{connect::Executor, records},
-    error::Error,
+    error::{Error, Result},
 };
 
 /// Why the command has to reach a cluster itself.
@@ -35,16 +35,12 @@ pub(super) async fn client(
     server: &Executor,
     context: &str,
     need: OwnContextNeed,
-) -> Result<kube::Client, Error> {
+) -> Result<kube::Client> {
     let cell = server.client_cell(context);
     cell.get_or_try_init(|| Box::pin(verified(server, context, need))).await.cloned()
 }
 
-async fn verified(
-    server: &Executor,
-    context: &str,
-    need: OwnContextNeed,
-) -> Result<kube::Client, Error> {
+async fn verified(server: &Executor, context: &str, need: OwnContextNeed) -> Result<kube::Client> {
     let unusable = |why: String| refusal(context, need, &format!("yours cannot be used: {why}"));
     let own = server.of_own_contexts().await.map_err(|error| unusable(error.to_string()))?;
     let client = own.cluster(context).await.map_err(|error| unusable(error.to_string()))?;
@@ -81,7 +77,7 @@ fn refusal(context: &str, need: OwnContextNeed, why: &str) -> Error {
     ))
 }
 
-async fn sight(executor: &Executor, context: &str) -> Result<ClusterSighting, Error> {
+async fn sight(executor: &Executor, context: &str) -> Result<ClusterSighting> {
     let filter = DeploymentFilter { clusters: vec![context.into()], ..Default::default() };
     let (described, listed) =
         tokio::try_join!(executor.describe(context), records::list(executor, filter))?;

@@ -6,7 +6,7 @@ use switchyard_proto::v1::{File, PlanRequest};
 
 use crate::{
     args,
-    error::Error,
+    error::{Error, Result},
     input::{files, sops::Sops},
 };
 
@@ -15,7 +15,7 @@ pub(crate) async fn add(
     request: &mut PlanRequest,
     flags: &args::Input,
     sops: &mut Sops<'_>,
-) -> Result<(), Error> {
+) -> Result<()> {
     for path in &flags.patches {
         if path == Path::new("-") {
             return Err(Error::Usage("--patch takes a file, not standard input".into()));

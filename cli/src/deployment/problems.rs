@@ -8,7 +8,7 @@ use crate::{
         messages::with_flags,
         plan::{Plan, Refusal},
     },
-    error::Error,
+    error::{Error, Result},
     output::{
         Screen,
         problems::{masked, originals, show_problems},
@@ -23,7 +23,7 @@ pub(super) fn show_findings(
     request: &PlanRequest,
     is_json: bool,
     screen: &Screen,
-) -> Result<Plan, Error> {
+) -> Result<Plan> {
     let has_findings = !matches!(&planned, Ok(plan) if plan.header.warnings.is_empty());
     let files = &if has_findings { files_of(request, screen) } else { Vec::new() };
     let plan = match planned {

@@ -15,7 +15,7 @@ use crate::{
         run::Method,
     },
     digest::{self, Digest},
-    error::{Error, Exit},
+    error::{Exit, Result},
     input::chart::{
         Chart, ChartCluster, Dependence, Manifests, Release, Rendering, WithCrds, fingerprint,
         output, release,
@@ -64,8 +64,8 @@ impl ClusterRenderer<'_> {
         &self,
         release: &mut Release,
         dependence: Dependence,
-        template: impl Future<Output = Result<Option<Manifests>, Error>>,
-    ) -> Result<(Vec<File>, v1::RenderedChart), Error> {
+        template: impl Future<Output = Result<Option<Manifests>>>,
+    ) -> Result<(Vec<File>, v1::RenderedChart)> {
         let fingerprint = self.fingerprint(release, dependence).await;
         if let (Some(last), Some(fingerprint)) = (self.in_place(), fingerprint)
             && let Some(files) = kept_rendering::files(last, fingerprint)
@@ -133,7 +133,7 @@ impl ClusterRenderer<'_> {
         &self,
         release: &mut Release,
         template: Option<Manifests>,
-    ) -> Result<(Vec<File>, v1::RenderedChart), Error> {
+    ) -> Result<(Vec<File>, v1::RenderedChart)> {
         // Most runs change nothing, and then one call of helm is enough.
         if let Some(last) = self.repeated_by(release, template.as_ref()).await {
             let mut record = last.clone();
@@ -166,7 +166,7 @@ impl ClusterRenderer<'_> {
     }
 
     /// Reports whether files that the cluster has kept may stand for a rendering.
-    async fn is_trusted(&self, release: &Release, files: &[File]) -> Result<bool, Error> {
+    async fn is_trusted(&self, release: &Release, files: &[File]) -> Result<bool> {
         let context = release.context.as_deref().unwrap_or_default();
         let files = &self.chart.without_own_crds(files).await;
         if files.is_empty() {
@@ -204,7 +204,7 @@ impl ClusterRenderer<'_> {
         &self,
         Release { namespace, context, .. }: &Release,
         templates: &[File],
-    ) -> Result<bool, Error> {
+    ) -> Result<bool> {
         if let ChartCluster::Direct(client) = self.cluster {
             return Ok(release::has_unowned_workload(client, namespace, templates).await);
         }
@@ -263,7 +263,7 @@ impl ClusterRenderer<'_> {
         &self,
         release: &Release,
         known_crds: Option<Vec<File>>,
-    ) -> Result<(Vec<File>, u32, Rendering), Error> {
+    ) -> Result<(Vec<File>, u32, Rendering)> {
         let chart = self.chart;
         let mut cluster = chart.with_crds(self.cluster, release, known_crds.as_deref()).await?;
         let crds = match known_crds {
@@ -293,7 +293,7 @@ impl ClusterRenderer<'_> {
         &self,
         release: &Release,
         cluster: Option<&WithCrds>,
-    ) -> Result<(u32, Rendering), Error> {
+    ) -> Result<(u32, Rendering)> {
         let Self { chart, history, request, .. } = self;
         if !release.is_upgrade {
             return self.render_as(1, release, cluster).await;
@@ -326,11 +326,11 @@ impl ClusterRenderer<'_> {
         revision: u32,
         release: &Release,
         cluster: Option<&WithCrds>,
-    ) -> Result<(u32, Rendering), Error> {
+    ) -> Result<(u32, Rendering)> {
         Ok((revision, self.chart.render(release, revision, cluster).await?))
     }
 
-    async fn is_unchanged(&self, release: &Release, templates: &[File]) -> Result<bool, Error> {
+    async fn is_unchanged(&self, release: &Release, templates: &[File]) -> Result<bool> {
         if let Some(last) = self.in_place() {
             return Ok(last.output_digest == self.output_digest(templates));
         }
@@ -338,7 +338,7 @@ impl ClusterRenderer<'_> {
     }
 
     /// Reports whether deploying these files would change no object.
-    async fn cluster_has(&self, release: &Release, files: &[File]) -> Result<bool, Error> {
+    async fn cluster_has(&self, release: &Release, files: &[File]) -> Result<bool> {
         let mut request =
             on_cluster(self.request, files, release.context.as_deref().unwrap_or_default());
         request.options.get_or_insert_default().set_prune(v1::Prune::Never);

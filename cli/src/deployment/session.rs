@@ -18,7 +18,7 @@ use crate::{
         plan_sources,
         run::{self, EventSource, Method, RunCall},
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{self, Format, Live, Screen, html::file::ReportFile, text},
     view::{changes::MergedChanges, run::Run},
@@ -58,7 +58,7 @@ pub(crate) struct Recording {
 pub(crate) struct Ran {
     pub(crate) events: Vec<ExecuteResponse>,
     /// An error if the events end before the summary.
-    pub(crate) followed: Result<(), Error>,
+    pub(crate) followed: Result<()>,
 }
 
 impl Recording {
@@ -73,7 +73,7 @@ impl Recording {
 }
 
 impl Mode {
-    pub(crate) fn of(approval: &Approval, stdin: Stdin) -> Result<Self, Error> {
+    pub(crate) fn of(approval: &Approval, stdin: Stdin) -> Result<Self> {
         if approval.dry_run {
             Ok(Self::DryRun)
         } else if approval.yes || approval.digest.is_some() {
@@ -99,7 +99,7 @@ impl Session<'_> {
         mut origin: Origin<'_>,
         report: Option<ReportFile>,
         mode: Mode,
-    ) -> Result<Exit, Error> {
+    ) -> Result<Exit> {
         self.recording(report.is_some(), &mode).apply(&mut origin);
         let hold = self.hold_of_flag(&origin)?;
         let plan = self.plan(&mut origin, matches!(mode, Mode::DryRun | Mode::Ask(_))).await?;
@@ -118,7 +118,7 @@ impl Session<'_> {
     }
 
     /// Returns what `--digest` holds the run to.
-    pub(super) fn hold_of_flag(&self, origin: &Origin<'_>) -> Result<Hold, Error> {
+    pub(super) fn hold_of_flag(&self, origin: &Origin<'_>) -> Result<Hold> {
         let Some(digest) = &self.digest else { return Ok(Hold::Nothing) };
         if origin.takes_over() {
             return Err(Error::Usage(
@@ -143,7 +143,7 @@ impl Session<'_> {
     }
 
     /// Returns the first plan.
-    pub(crate) async fn plan(&self, origin: &mut Origin<'_>, dry_run: bool) -> Result<Plan, Error> {
+    pub(crate) async fn plan(&self, origin: &mut Origin<'_>, dry_run: bool) -> Result<Plan> {
         let planning = origin.plan(dry_run, self.format == Format::Json, self.screen);
         interruptible(self.stop, planning).await
     }
@@ -166,7 +166,7 @@ impl Session<'_> {
         report: Option<ReportFile>,
         method: Method,
         hold: Hold,
-    ) -> Result<Exit, Error> {
+    ) -> Result<Exit> {
         let events = self.held_preview(plan, method, self.format, hold).await?;
         let run = Run::read(&plan.steps, &events);
         output::conclude(self.screen, self.format, &run);
@@ -188,7 +188,7 @@ impl Session<'_> {
         plan: &Plan,
         preview: &Run<'_>,
         terminal: Terminal,
-    ) -> Result<Hold, Error> {
+    ) -> Result<Hold> {
         self.show_before_question(&text::changes_of(preview));
         let hold = if origin.takes_over() { Hold::to_tokens(preview) } else { Hold::to(preview) };
         check_hold(plan, &hold)?;
@@ -215,7 +215,7 @@ impl Session<'_> {
         &self,
         plan: &Plan,
         method: Method,
-    ) -> Result<Vec<ExecuteResponse>, Error> {
+    ) -> Result<Vec<ExecuteResponse>> {
         self.held_preview(plan, method, Format::Text, Hold::Nothing).await
     }
 
@@ -226,7 +226,7 @@ impl Session<'_> {
         method: Method,
         format: Format,
         hold: Hold,
-    ) -> Result<Vec<ExecuteResponse>, Error> {
+    ) -> Result<Vec<ExecuteResponse>> {
         let mut live = Live::new(&plan.steps, self.screen).format(format);
         self.start(self.call(plan, method, hold), &mut live).await?;
         if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(live.finish()) }
@@ -241,7 +241,7 @@ impl Session<'_> {
         hold: Hold,
         report: Option<ReportFile>,
         preview: &[ExecuteResponse],
-    ) -> Result<Exit, Error> {
+    ) -> Result<Exit> {
         let preview = Run::read(&[], preview);
         let Ran { events, followed } = self.run(origin, plan, hold).await;
         let run = Run::read(&plan.steps, &events);
@@ -297,7 +297,7 @@ impl Session<'_> {
     }
 
     /// Starts a run, and shows its events to the end.
-    async fn start(&self, call: RunCall, live: &mut Live<'_>) -> Result<(), Error> {
+    async fn start(&self, call: RunCall, live: &mut Live<'_>) -> Result<()> {
         let source = EventSource::Start(Box::new(call));
         show_run(self.executor, source, (self.screen, self.stop), live).await
     }
@@ -331,7 +331,7 @@ impl Session<'_> {
 }
 
 /// Fails if the run could delete more objects than its preview showed.
-pub(crate) fn check_hold(plan: &Plan, hold: &Hold) -> Result<(), Error> {
+pub(crate) fn check_hold(plan: &Plan, hold: &Hold) -> Result<()> {
     let covers_deletions = match hold {
         Hold::Digest(_) => true,
         Hold::Tokens(tokens) => !tokens.is_empty(),
@@ -354,7 +354,7 @@ pub(crate) async fn show_run(
     source: EventSource,
     (screen, stop): (&Screen, &CancellationToken),
     live: &mut Live<'_>,
-) -> Result<(), Error> {
+) -> Result<()> {
     let live = RefCell::new(live);
     let following =
         run::follow(executor, source, (screen, stop), |event| live.borrow_mut().show(event));

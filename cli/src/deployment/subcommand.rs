@@ -13,7 +13,7 @@ use super::{
 use crate::{
     args::{self, Apply, Approval, Remove},
     client::connect::Executor,
-    error::Error,
+    error::{Error, Result},
     output::Screen,
 };
 
@@ -57,7 +57,7 @@ impl Subcommand {
         }
     }
 
-    pub(crate) fn check_flags_for_a_rollout(&self, screen: &Screen) -> Result<(), Error> {
+    pub(crate) fn check_flags_for_a_rollout(&self, screen: &Screen) -> Result<()> {
         if self.apply.from_helm {
             return Err(Error::Usage(
                 "a rollout cannot give a release back to Helm; use --from-helm without stages \
@@ -116,7 +116,7 @@ impl Subcommand {
         if self.flags.input.takes_stdin() { Stdin::HasInput } else { Stdin::Free }
     }
 
-    pub(crate) fn mode(&self) -> Result<Mode, Error> {
+    pub(crate) fn mode(&self) -> Result<Mode> {
         match &self.verb {
             DeployVerb::Diff => Ok(Mode::Compare),
             DeployVerb::Test(_) => Ok(Mode::Run),

@@ -54,7 +54,7 @@ use super::{
 };
 use crate::{
     deployment::{approval::Terminal, rollout::start::Staged, session::Mode},
-    error::{Error, Exit},
+    error::{Exit, Result},
     interrupt::interruptible,
     output::text,
     view::project::{DeploymentRow, Ending, Outcome, ProjectVerb},
@@ -67,7 +67,7 @@ impl ProjectCommand<'_> {
         files: &mut ProjectFiles<'_>,
         mode: Mode,
         has_report: bool,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Outcome> {
         let &Self { subcommand, project, planner, executor, rolls_out, screen, stop, .. } = self;
         let mut tasks = interruptible(stop, self.read_tasks(files)).await?;
 
@@ -137,7 +137,7 @@ impl ProjectCommand<'_> {
         preparer: &Preparer<'p>,
         tasks: &'p [DeploymentTask],
         records: &ProjectRecords<'_>,
-    ) -> Result<Preparations<'p>, Error> {
+    ) -> Result<Preparations<'p>> {
         let input = &self.subcommand.flags.input;
         let is_whole =
             input.selection().is_whole() && input.contexts.is_empty() && !self.undeploys();
@@ -193,7 +193,7 @@ impl ProjectCommand<'_> {
         terminal: &Terminal,
         tasks: &[ActiveTask<'_>],
         outcome: &Outcome,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let mut preview = Outcome { verb: ProjectVerb::DryRun, ..outcome.clone() };
         preview.rows.splice(..0, tasks.iter().map(|active| active.row().clone()));
         let session = self.subcommand.session(self.executor, self.screen, self.stop);

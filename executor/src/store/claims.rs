@@ -6,7 +6,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 
 use super::{
-    COMMAND, Claimed, Error, FormerOwnerCounts, OpenRun, RunClaim, Store,
+    COMMAND, Claimed, Error, FormerOwnerCounts, OpenRun, Result, RunClaim, Store,
     database::{
         SqlParameters,
         Value::{self, Blob, Int, Text},
@@ -36,7 +36,7 @@ impl Store {
         request_id: &str,
         run_id: &str,
         term: Duration,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool> {
         let sql = "INSERT INTO reservations (request, run_id, expires) VALUES ($1, $2, {now} + \
                    $3) ON CONFLICT (request) DO UPDATE SET run_id = excluded.run_id, expires = \
                    excluded.expires WHERE reservations.run_id = excluded.run_id OR \
@@ -47,13 +47,13 @@ impl Store {
     }
 
     /// Removes a reservation, if it is that of `run_id`.
-    pub(crate) async fn unreserve(&self, request_id: &str, run_id: &str) -> Result<(), Error> {
+    pub(crate) async fn unreserve(&self, request_id: &str, run_id: &str) -> Result<()> {
         let sql = "DELETE FROM reservations WHERE request = $1 AND run_id = $2";
         self.database.change(sql, &[Blob(&request(request_id)), Text(run_id)]).await.map(drop)
     }
 
     /// Lets a claim expire `term` from now.
-    pub(crate) async fn renew(&self, claim: &RunClaim, term: Duration) -> Result<(), Error> {
+    pub(crate) async fn renew(&self, claim: &RunClaim, term: Duration) -> Result<()> {
         let sql = format!("UPDATE runs SET expires = {{now}} + $4 WHERE {HELD}");
         let [number, id, epoch] = claim.values();
         let mut session = self.database.session(ConnectionPurpose::Renew).await?;
@@ -62,11 +62,7 @@ impl Store {
 
     /// Renews claims in one transaction, and reports for each whether it was renewed. One whose row
     /// is being written is left out, so that it does not hold up the others.
-    pub(crate) async fn renew_all(
-        &self,
-        claims: &[RunClaim],
-        term: Duration,
-    ) -> Result<Vec<bool>, Error> {
+    pub(crate) async fn renew_all(&self, claims: &[RunClaim], term: Duration) -> Result<Vec<bool>> {
         let mut values = SqlParameters(vec![Int(millis(term))]);
         let rows = claims.iter().map(|claim| values.list(claim.values())).join(", ");
         let sql = format!(
@@ -89,7 +85,7 @@ impl Store {
     /// Records that a new owner begins to work on a run, and returns what became of the earlier
     /// ones. This is no part of the claim, whose response may be lost: its executor would count as
     /// lost without ever having known of the run.
-    pub(crate) async fn enter(&self, claim: &RunClaim) -> Result<FormerOwnerCounts, Error> {
+    pub(crate) async fn enter(&self, claim: &RunClaim) -> Result<FormerOwnerCounts> {
         let sql = format!(
             "INSERT INTO run_owners (run, epoch) SELECT number, epoch FROM runs WHERE {HELD}"
         );
@@ -98,7 +94,7 @@ impl Store {
     }
 
     /// Returns what became of the owners that a run had before this claim.
-    pub(crate) async fn former_owners(&self, claim: &RunClaim) -> Result<FormerOwnerCounts, Error> {
+    pub(crate) async fn former_owners(&self, claim: &RunClaim) -> Result<FormerOwnerCounts> {
         let [number, _, epoch] = claim.values();
         let mut session = self.database.writer().await?;
         let all = session
@@ -114,7 +110,7 @@ impl Store {
 
     /// Records that an owner has left a run and was not lost, also if another one has it by now.
     /// `has_failed` states that it could not continue the run.
-    pub(crate) async fn abandon(&self, claim: &RunClaim, has_failed: bool) -> Result<(), Error> {
+    pub(crate) async fn abandon(&self, claim: &RunClaim, has_failed: bool) -> Result<()> {
         let change =
             if has_failed { "UPDATE run_owners SET failed = 1" } else { "DELETE FROM run_owners" };
         let sql = format!(
@@ -125,7 +121,7 @@ impl Store {
     }
 
     /// Gives a run up. Any executor can claim it at once.
-    pub(crate) async fn release(&self, claim: &RunClaim) -> Result<(), Error> {
+    pub(crate) async fn release(&self, claim: &RunClaim) -> Result<()> {
         let sql = format!("UPDATE runs SET owner = NULL, expires = 0 WHERE {HELD}");
         held(self.database.change(&sql, &claim.values()).await?)
     }
@@ -135,7 +131,7 @@ impl Store {
         &self,
         owner: &str,
         term: Duration,
-    ) -> Result<Option<Claimed>, Error> {
+    ) -> Result<Option<Claimed>> {
         let whose = if owner.starts_with(COMMAND) {
             format!("AND owner LIKE '{COMMAND}%'")
         } else {
@@ -164,7 +160,7 @@ impl Store {
     }
 
     /// Asks the owner of a run in progress to cancel it. The first reason stays.
-    pub(crate) async fn cancel(&self, run_id: &str, reason: &str) -> Result<(), Error> {
+    pub(crate) async fn cancel(&self, run_id: &str, reason: &str) -> Result<()> {
         let reason = self.keys.encrypt(place_of_reason(run_id), reason.as_bytes());
         let sql =
             "UPDATE runs SET cancel = $2 WHERE id = $1 AND cancel IS NULL AND finished IS NULL";
@@ -172,7 +168,7 @@ impl Store {
     }
 
     /// Returns all runs in progress, with the cancels for `owner`.
-    pub(crate) async fn open_runs(&self, owner: &str) -> Result<Vec<OpenRun>, Error> {
+    pub(crate) async fn open_runs(&self, owner: &str) -> Result<Vec<OpenRun>> {
         let sql = "SELECT id, last_sequence, expires - {now}, CASE WHEN owner = $1 THEN cancel \
                    END FROM runs WHERE finished IS NULL";
         let rows: Vec<(String, i64, i64, Option<Vec<u8>>)> =
@@ -187,7 +183,7 @@ impl Store {
     }
 
     /// Returns id and reason for each run in progress that `owner` is asked to cancel.
-    pub(crate) async fn cancels(&self, owner: &str) -> Result<Vec<(String, String)>, Error> {
+    pub(crate) async fn cancels(&self, owner: &str) -> Result<Vec<(String, String)>> {
         Ok(self
             .open_runs(owner)
             .await?
@@ -215,6 +211,6 @@ fn place_of_reason(run_id: &str) -> ValueLocation<'_> {
 }
 
 /// Fails if a statement changed no row, because this executor no longer holds the claim.
-pub(super) fn held(changed: u64) -> Result<(), Error> {
+pub(super) fn held(changed: u64) -> Result<()> {
     if changed == 0 { Err(Error::Fenced) } else { Ok(()) }
 }

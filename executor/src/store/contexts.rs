@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Error, Store,
+    Result, Store,
     database::{
         DatabaseSession,
         Value::{self, Text},
@@ -19,18 +19,18 @@ const ALL: &str = "WITH RECURSIVE used (name) AS (SELECT (SELECT context FROM ru
 
 impl Store {
     /// Returns the contexts of a run; none if they are not recorded.
-    pub(crate) async fn contexts_of(&self, run_id: &str) -> Result<BTreeSet<String>, Error> {
+    pub(crate) async fn contexts_of(&self, run_id: &str) -> Result<BTreeSet<String>> {
         let sql =
             "SELECT context FROM run_contexts WHERE run = (SELECT number FROM runs WHERE id = $1)";
         self.names(sql, &[Text(run_id)]).await
     }
 
     /// Returns the contexts of all runs.
-    pub(crate) async fn contexts(&self) -> Result<BTreeSet<String>, Error> {
+    pub(crate) async fn contexts(&self) -> Result<BTreeSet<String>> {
         self.names(ALL, &[]).await
     }
 
-    async fn names(&self, sql: &str, values: &[Value<'_>]) -> Result<BTreeSet<String>, Error> {
+    async fn names(&self, sql: &str, values: &[Value<'_>]) -> Result<BTreeSet<String>> {
         let rows = self.database.reader().await?.column::<Vec<u8>>(sql, values).await?;
         let name = |name| {
             String::from_utf8(name)
@@ -45,7 +45,7 @@ pub(super) async fn record(
     session: &mut DatabaseSession<'_>,
     run: i64,
     contexts: &BTreeSet<String>,
-) -> Result<(), Error> {
+) -> Result<()> {
     let names: Vec<_> = contexts.iter().map(|name| (run, name.clone().into_bytes())).collect();
     insert(session, "run_contexts (run, context)", &names).await
 }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 pub(super) use super::connection::Value;
 use super::{
-    Error,
+    Error, Result,
     connection::{DatabaseConnection, FromRow, Statement},
     location::Location,
     pool::{BorrowedConnection, ConnectionPurpose, Pool},
@@ -99,33 +99,33 @@ impl Database {
     }
 
     /// Returns a session for statements that read.
-    pub(super) async fn reader(&self) -> Result<DatabaseSession<'_>, Error> {
+    pub(super) async fn reader(&self) -> Result<DatabaseSession<'_>> {
         self.session(ConnectionPurpose::Read).await
     }
 
     /// Returns a session in which each statement is a transaction.
-    pub(super) async fn writer(&self) -> Result<DatabaseSession<'_>, Error> {
+    pub(super) async fn writer(&self) -> Result<DatabaseSession<'_>> {
         self.session(ConnectionPurpose::Write).await
     }
 
     /// Runs one statement as a transaction, and returns the number of rows that it changed.
-    pub(super) async fn change(&self, sql: &str, values: &[Value<'_>]) -> Result<u64, Error> {
+    pub(super) async fn change(&self, sql: &str, values: &[Value<'_>]) -> Result<u64> {
         self.writer().await?.execute(sql, values).await
     }
 
     /// Begins a transaction whose statements all read the same state.
-    pub(super) async fn snapshot(&self) -> Result<DatabaseSession<'_>, Error> {
+    pub(super) async fn snapshot(&self) -> Result<DatabaseSession<'_>> {
         self.reader().await?.begin(self.dialect.begin_snapshot).await
     }
 
     /// Begins a transaction that writes.
-    pub(super) async fn transaction(&self) -> Result<DatabaseSession<'_>, Error> {
+    pub(super) async fn transaction(&self) -> Result<DatabaseSession<'_>> {
         self.writer().await?.begin(self.dialect.begin).await
     }
 
     /// Begins a transaction whose statements may take `limit`, and that waits for those of its like
     /// in all executors.
-    pub(super) async fn maintenance(&self, limit: Duration) -> Result<DatabaseSession<'_>, Error> {
+    pub(super) async fn maintenance(&self, limit: Duration) -> Result<DatabaseSession<'_>> {
         let mut session = self.transaction().await?;
         session.limit = limit;
         if matches!(self.location, Location::Postgres(_)) {
@@ -145,10 +145,7 @@ impl Database {
         self.location.damaged(what)
     }
 
-    pub(super) async fn session(
-        &self,
-        work: ConnectionPurpose,
-    ) -> Result<DatabaseSession<'_>, Error> {
+    pub(super) async fn session(&self, work: ConnectionPurpose) -> Result<DatabaseSession<'_>> {
         let location = &self.location;
         let limit = self.dialect.limit;
         let session = async {
@@ -182,7 +179,7 @@ impl Database {
 
 impl DatabaseSession<'_> {
     /// Runs a statement, and returns the number of rows that it changed.
-    pub(super) async fn execute(&mut self, sql: &str, values: &[Value<'_>]) -> Result<u64, Error> {
+    pub(super) async fn execute(&mut self, sql: &str, values: &[Value<'_>]) -> Result<u64> {
         self.run(sql, values, |connection, sql| connection.execute(sql, values)).await
     }
 
@@ -191,7 +188,7 @@ impl DatabaseSession<'_> {
         &mut self,
         sql: &str,
         values: &[Value<'_>],
-    ) -> Result<Vec<T>, Error> {
+    ) -> Result<Vec<T>> {
         self.run(sql, values, |connection, sql| connection.rows(sql, values)).await
     }
 
@@ -200,16 +197,12 @@ impl DatabaseSession<'_> {
         &mut self,
         sql: &str,
         values: &[Value<'_>],
-    ) -> Result<Option<T>, Error> {
+    ) -> Result<Option<T>> {
         Ok(self.rows(sql, values).await?.pop())
     }
 
     /// Runs a statement that returns one value in each row.
-    pub(super) async fn column<T>(
-        &mut self,
-        sql: &str,
-        values: &[Value<'_>],
-    ) -> Result<Vec<T>, Error>
+    pub(super) async fn column<T>(&mut self, sql: &str, values: &[Value<'_>]) -> Result<Vec<T>>
     where
         (T,): FromRow,
     {
@@ -217,11 +210,7 @@ impl DatabaseSession<'_> {
     }
 
     /// Runs a statement that returns at most one row with one value.
-    pub(super) async fn scalar<T>(
-        &mut self,
-        sql: &str,
-        values: &[Value<'_>],
-    ) -> Result<Option<T>, Error>
+    pub(super) async fn scalar<T>(&mut self, sql: &str, values: &[Value<'_>]) -> Result<Option<T>>
     where
         (T,): FromRow,
     {
@@ -229,31 +218,31 @@ impl DatabaseSession<'_> {
     }
 
     /// Runs statements without parameters.
-    pub(super) async fn script(&mut self, sql: &str) -> Result<(), Error> {
+    pub(super) async fn script(&mut self, sql: &str) -> Result<()> {
         self.run(sql, &[], DatabaseConnection::script).await
     }
 
-    pub(super) async fn commit(self) -> Result<(), Error> {
+    pub(super) async fn commit(self) -> Result<()> {
         self.end("COMMIT").await
     }
 
     /// Sends a last statement together with the commit, so that the server never waits for us while
     /// it holds that statement's locks.
-    pub(super) async fn commit_after(self, sql: &str) -> Result<(), Error> {
+    pub(super) async fn commit_after(self, sql: &str) -> Result<()> {
         self.end(&format!("{sql}; COMMIT")).await
     }
 
-    pub(super) async fn roll_back(self) -> Result<(), Error> {
+    pub(super) async fn roll_back(self) -> Result<()> {
         self.end("ROLLBACK").await
     }
 
-    async fn begin(mut self, sql: &str) -> Result<Self, Error> {
+    async fn begin(mut self, sql: &str) -> Result<Self> {
         self.in_transaction = true;
         self.script(sql).await?;
         Ok(self)
     }
 
-    async fn end(mut self, sql: &str) -> Result<(), Error> {
+    async fn end(mut self, sql: &str) -> Result<()> {
         self.script(sql).await?;
         self.in_transaction = false;
         Ok(())
@@ -265,7 +254,7 @@ impl DatabaseSession<'_> {
         sql: &str,
         values: &[Value<'_>],
         statement: impl FnOnce(&'s mut DatabaseConnection, String) -> Statement<'s, T>,
-    ) -> futures::future::BoxFuture<'s, Result<T, Error>> {
+    ) -> futures::future::BoxFuture<'s, Result<T>> {
         for value in values {
             if let Value::Blob(bytes) = value {
                 self.limit += Duration::from_secs_f64(bytes.len() as f64 / BYTES_PER_SECOND);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{
-    Error, Store, Subscriber,
+    Result, Store, Subscriber,
     database::Value::{Blob, Int},
     millis,
     pool::ConnectionPurpose,
@@ -39,10 +39,7 @@ pub(crate) enum DeliveryClaimUpdate {
 
 impl Store {
     /// Returns what is due for a webhook, claimed or not, in the order in which it should be tried.
-    pub(crate) async fn due_deliveries(
-        &self,
-        subscriber: Subscriber,
-    ) -> Result<Vec<Delivery>, Error> {
+    pub(crate) async fn due_deliveries(&self, subscriber: Subscriber) -> Result<Vec<Delivery>> {
         let failed = "SELECT count(*) FROM webhook_failures AS failed WHERE failed.rollout = \
                       had.rollout AND failed.webhook = had.webhook AND position > had.version";
         let sql = format!(
@@ -70,7 +67,7 @@ impl Store {
         &self,
         rollout: i64,
         known: &[Subscriber],
-    ) -> Result<bool, Error> {
+    ) -> Result<bool> {
         let sql = "SELECT webhook FROM webhook_deliveries AS had JOIN rollouts ON number = \
                    rollout WHERE number = $1 AND had.version < rollouts.version";
         let due = self.database.reader().await?.column::<Vec<u8>>(sql, &[Int(rollout)]).await?;
@@ -83,7 +80,7 @@ impl Store {
         &self,
         delivery: &Delivery,
         term: Duration,
-    ) -> Result<Option<i64>, Error> {
+    ) -> Result<Option<i64>> {
         let sql = format!(
             "UPDATE webhook_deliveries SET expires = {{now}} + $3 WHERE {OF_DELIVERY} AND expires \
              <= {{now}} RETURNING version"
@@ -99,7 +96,7 @@ impl Store {
         delivery: &Delivery,
         done: i64,
         claim: Option<DeliveryClaimUpdate>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let expires = match claim {
             Some(DeliveryClaimUpdate::Renewed(term)) => format!("{{now}} + {}", millis(term)),
             Some(DeliveryClaimUpdate::Released) => "0".to_owned(),
@@ -117,7 +114,7 @@ impl Store {
     }
 
     /// Notes that the webhook has had the end of the rollout.
-    pub(crate) async fn end_delivery(&self, delivery: &Delivery) -> Result<(), Error> {
+    pub(crate) async fn end_delivery(&self, delivery: &Delivery) -> Result<()> {
         let sql = format!("DELETE FROM webhook_deliveries WHERE {OF_DELIVERY}");
         let values = [Blob(&delivery.subscriber), Int(delivery.rollout.number)];
         self.database.change(&sql, &values).await.map(drop)

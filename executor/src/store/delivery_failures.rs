@@ -6,7 +6,7 @@ use prost::Message as _;
 use switchyard_proto::v1::FailedDelivery;
 
 use super::{
-    Error, Store,
+    Result, Store,
     database::Value::{Blob, Int},
     deliveries::Delivery,
     keys::ValueLocation,
@@ -59,7 +59,7 @@ impl Store {
     pub(crate) async fn receiver_pause(
         &self,
         receiver: ReceiverKey,
-    ) -> Result<Option<ReceiverPause>, Error> {
+    ) -> Result<Option<ReceiverPause>> {
         let sql = "SELECT failures, scope, expires - {now} FROM webhook_pauses WHERE receiver = $1";
         let mut session = self.database.reader().await?;
         let row = session.row::<(i64, i64, i64)>(sql, &[Blob(&receiver)]).await?;
@@ -75,7 +75,7 @@ impl Store {
         &self,
         receiver: ReceiverKey,
         ReceiverPause { failures, scope, left }: ReceiverPause,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let sql = format!(
             "INSERT INTO webhook_pauses (receiver, failures, scope, expires) VALUES ($1, $2, $3, \
              {{now}} + $4) ON CONFLICT (receiver) DO UPDATE SET failures = excluded.failures, \
@@ -87,7 +87,7 @@ impl Store {
     }
 
     /// Notes that a receiver has accepted an event. A pause that it has asked for meanwhile stays.
-    pub(crate) async fn end_receiver_pause(&self, receiver: ReceiverKey) -> Result<(), Error> {
+    pub(crate) async fn end_receiver_pause(&self, receiver: ReceiverKey) -> Result<()> {
         let sql = format!(
             "DELETE FROM webhook_pauses WHERE receiver = $1 AND ({})",
             may_be_replaced("{now}")
@@ -101,7 +101,7 @@ impl Store {
         delivery: &Delivery,
         row: i64,
         failure: &FailedDelivery,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let sql = "INSERT INTO webhook_failures (rollout, webhook, position, given_up, details) \
                    VALUES ($1, $2, $3, $4, $5) ON CONFLICT (rollout, webhook, position) DO UPDATE \
                    SET given_up = excluded.given_up, details = excluded.details";
@@ -121,7 +121,7 @@ impl Store {
         &self,
         delivery: &Delivery,
         done: i64,
-    ) -> Result<BTreeMap<i64, FailedDelivery>, Error> {
+    ) -> Result<BTreeMap<i64, FailedDelivery>> {
         let sql = "SELECT position, details FROM webhook_failures WHERE rollout = $1 AND webhook \
                    = $2 AND position > $3";
         let values = [Int(delivery.rollout.number), Blob(&delivery.subscriber), Int(done)];
@@ -133,7 +133,7 @@ impl Store {
     pub(crate) async fn failed_deliveries(
         &self,
         rollout: &RolloutKey,
-    ) -> Result<Vec<FailedDelivery>, Error> {
+    ) -> Result<Vec<FailedDelivery>> {
         let is_due = "SELECT 1 FROM webhook_deliveries AS had WHERE had.rollout = failed.rollout \
                       AND had.webhook = failed.webhook AND had.version < failed.position";
         let sql = format!(

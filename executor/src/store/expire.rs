@@ -9,7 +9,7 @@ use std::time::Duration;
 use switchyard_proto::v1;
 
 use super::{
-    Error, Store, clusters_in,
+    Error, Result, Store, clusters_in,
     database::{
         DatabaseSession, SqlParameters,
         Value::{Blob, Int},
@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 impl Store {
     /// Deletes the runs and rollouts that ended at least `retention` ago, plans without a run and
     /// expired reservations. Returns the number of runs. Only reads if there is nothing to delete.
-    pub(crate) async fn expire(&self, retention: Duration) -> Result<u64, Error> {
+    pub(crate) async fn expire(&self, retention: Duration) -> Result<u64> {
         let age = millis(retention);
         let runs = self.expire_runs(age).await?;
         // A new run locks its plan or sets `used`, so a plan is not deleted under a run that is not
@@ -57,7 +57,7 @@ impl Store {
         Ok(runs)
     }
 
-    async fn expire_runs(&self, age: i64) -> Result<u64, Error> {
+    async fn expire_runs(&self, age: i64) -> Result<u64> {
         let due = format!(
             "SELECT number, id FROM runs WHERE finished <= {{now}} - $1 AND {NOT_KEPT} AND NOT \
              EXISTS (SELECT 1 FROM rollout_runs WHERE run = runs.number) ORDER BY finished, \
@@ -99,7 +99,7 @@ impl Store {
 
     /// Returns the deployments that a run has deployed or undeployed as a whole, one for each
     /// cluster.
-    async fn deployments_of(&self, info: &v1::RunInfo) -> Result<Vec<[u8; 16]>, Error> {
+    async fn deployments_of(&self, info: &v1::RunInfo) -> Result<Vec<[u8; 16]>> {
         let counts = info.verdict() == v1::Verdict::Succeeded
             && !info.dry_run
             && info.operation() != v1::Operation::Test;
@@ -136,7 +136,7 @@ impl Store {
         condition: &str,
         age: i64,
         most: u64,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let any = format!("SELECT CAST(1 AS BIGINT) FROM {table} WHERE {condition} LIMIT 1");
         if self.database.reader().await?.scalar::<i64>(&any, &[Int(age)]).await?.is_none() {
             return Ok(());
@@ -157,7 +157,7 @@ impl Store {
 }
 
 /// A run that cannot be decrypted is kept by what else is known of it, since its key may come back.
-fn if_readable<T>(read: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+fn if_readable<T>(read: Result<Option<T>>) -> Result<Option<T>> {
     if let Err(Error::Unreadable(_)) = read { Ok(None) } else { read }
 }
 
@@ -167,7 +167,7 @@ async fn keep(
     deployment: &[u8],
     run: i64,
     operation: v1::Operation,
-) -> Result<Vec<i64>, Error> {
+) -> Result<Vec<i64>> {
     let values = [Blob(deployment), Int(run)];
     if operation == v1::Operation::Undeploy {
         return session

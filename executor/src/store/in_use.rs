@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{
-    Error,
+    Result,
     database::{Database, DatabaseSession},
     location::Location,
 };
@@ -17,7 +17,7 @@ const LATEST_CLAIM: &str = "SELECT max(expires) FROM runs WHERE finished IS NULL
 /// Reports whether another program performs a run in an SQLite store. SQLite does not list its
 /// connections, so this waits until a claim is renewed, or until the claims of a killed program
 /// have expired.
-pub(super) async fn has_live_run(database: &Database) -> Result<bool, Error> {
+pub(super) async fn has_live_run(database: &Database) -> Result<bool> {
     if !database.location.is_sqlite() {
         return Ok(false);
     }
@@ -32,7 +32,7 @@ pub(super) async fn has_live_run(database: &Database) -> Result<bool, Error> {
     Ok(false)
 }
 
-async fn latest_claim(database: &Database) -> Result<Option<i64>, Error> {
+async fn latest_claim(database: &Database) -> Result<Option<i64>> {
     let expires = database.reader().await?.scalar::<Option<i64>>(LATEST_CLAIM, &[]).await?;
     Ok(expires.flatten())
 }
@@ -43,7 +43,7 @@ async fn latest_claim(database: &Database) -> Result<Option<i64>, Error> {
 pub(super) async fn has_reader(
     location: &Location,
     session: &mut DatabaseSession<'_>,
-) -> Result<bool, Error> {
+) -> Result<bool> {
     if !matches!(location, Location::Postgres(_)) {
         return Ok(false);
     }

@@ -10,7 +10,7 @@ use prost::Message as _;
 use switchyard_proto::v1;
 
 use super::{
-    Error, Store,
+    Result, Store,
     database::{
         DatabaseSession, SqlParameters,
         Value::{Blob, Int},
@@ -30,7 +30,7 @@ pub(super) type Filter = Vec<u8>;
 
 impl Store {
     /// Adds the filters that runs of earlier schemas lack. Only reads if there is no such run.
-    pub(crate) async fn complete_index(&self) -> Result<(), Error> {
+    pub(crate) async fn complete_index(&self) -> Result<()> {
         let some =
             format!("SELECT run FROM unindexed_runs WHERE run > $1 ORDER BY run LIMIT {AT_ONCE}");
         if self.database.reader().await?.column::<i64>(&some, &[Int(0)]).await?.is_empty() {
@@ -49,7 +49,7 @@ impl Store {
     }
 }
 
-async fn complete(session: &mut DatabaseSession<'_>, runs: &[i64]) -> Result<(), Error> {
+async fn complete(session: &mut DatabaseSession<'_>, runs: &[i64]) -> Result<()> {
     let (list, values) = SqlParameters::numbers(runs);
     let mut rows = Vec::new();
     let sql = format!("SELECT run, info FROM run_infos WHERE run IN {list}");
@@ -80,7 +80,7 @@ pub(super) async fn start(
     run: i64,
     info: &v1::RunInfo,
     used: &BTreeSet<String>,
-) -> Result<(), Error> {
+) -> Result<()> {
     let mut filters = vec![going_on()];
     filters.extend(info.design.iter().flat_map(|its| [design(&its.id), name(&its.name)]));
     filters.extend(info.clusters.iter().map(|name| cluster(name)));
@@ -96,7 +96,7 @@ pub(super) async fn end(
     session: &mut DatabaseSession<'_>,
     run: i64,
     its: v1::Verdict,
-) -> Result<(), Error> {
+) -> Result<()> {
     let sql = "UPDATE run_filters SET digest = $3 WHERE run = $1 AND digest = $2";
     session.execute(sql, &[Int(run), Blob(&going_on()), Blob(&verdict(its.into()))]).await.map(drop)
 }
@@ -107,7 +107,7 @@ pub(super) async fn insert(
     session: &mut DatabaseSession<'_>,
     into: &str,
     rows: &[(i64, Vec<u8>)],
-) -> Result<(), Error> {
+) -> Result<()> {
     for rows in rows.chunks(AT_ONCE) {
         let mut values = SqlParameters::default();
         let rows = rows.iter().map(|(run, blob)| values.list([Int(*run), Blob(blob)])).join(", ");

@@ -19,7 +19,7 @@ use ring::{
 };
 use switchyard_service::file::lossy_text;
 
-use super::Error;
+use super::{Error, Result};
 
 const KEY_LEN: usize = 32;
 const ID_LEN: usize = 8;
@@ -73,7 +73,7 @@ impl ValueLocation<'_> {
 }
 
 impl Keys {
-    pub(super) fn read(file: &Path) -> Result<Self, Error> {
+    pub(super) fn read(file: &Path) -> Result<Self> {
         let unusable = |why: String| {
             Error::Config(format!(
                 "the key file {} {why}; it must have one key a line, each 32 bytes in base64, as \

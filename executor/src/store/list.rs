@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use switchyard_proto::v1;
 
 use super::{
-    Error, Store, Visible,
+    Result, Store, Visible,
     database::{
         DatabaseSession, SqlParameters,
         Value::{Blob, Int, Text},
@@ -52,7 +52,7 @@ impl Store {
         visible: Option<&Visible>,
         before: u64,
         most: usize,
-    ) -> Result<Vec<(u64, v1::RunInfo)>, Error> {
+    ) -> Result<Vec<(u64, v1::RunInfo)>> {
         if !request.name.is_empty() || visible.is_some_and(|visible| !visible.contexts.is_empty()) {
             self.complete_index().await?;
         }
@@ -173,10 +173,7 @@ fn uses_only<'a>(run: &str, visible: &'a Visible, values: &mut SqlParameters<'a>
 
 /// Returns the filter of the caller, and those of the sets of contexts that it may see. It steps
 /// through the index from one set to the next, and looks at one run of each.
-async fn filters_of(
-    session: &mut DatabaseSession<'_>,
-    visible: &Visible,
-) -> Result<Vec<Filter>, Error> {
+async fn filters_of(session: &mut DatabaseSession<'_>, visible: &Visible) -> Result<Vec<Filter>> {
     let mut filters = vec![index::caller(&visible.caller)];
     if visible.contexts.is_empty() {
         return Ok(filters);
@@ -198,7 +195,7 @@ async fn filters_of(
 async fn with_rare_prefix(
     session: &mut DatabaseSession<'_>,
     conditions: &[ListCondition<'_>],
-) -> Result<Option<Vec<i64>>, Error> {
+) -> Result<Option<Vec<i64>>> {
     let Some(ListCondition::Id(from, to)) =
         conditions.iter().find(|condition| matches!(condition, ListCondition::Id(..)))
     else {
@@ -215,7 +212,7 @@ async fn rarest(
     session: &mut DatabaseSession<'_>,
     conditions: &[ListCondition<'_>],
     before: i64,
-) -> Result<Option<usize>, Error> {
+) -> Result<Option<usize>> {
     let all: Vec<_> = conditions
         .iter()
         .enumerate()
@@ -242,7 +239,7 @@ async fn walk(
     conditions: &[ListCondition<'_>],
     before: i64,
     most: usize,
-) -> Result<Vec<i64>, Error> {
+) -> Result<Vec<i64>> {
     let mut values = SqlParameters(vec![Int(before), Int(integer(most))]);
     let run =
         if matches!(source, RunListSource::Filters(_)) { "walked.run" } else { "walked.number" };

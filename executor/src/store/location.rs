@@ -4,7 +4,7 @@
 use std::{fmt, path::PathBuf};
 
 use super::{
-    Error,
+    Error, Result,
     postgres::{PostgresServer, SettingError},
 };
 
@@ -32,7 +32,7 @@ enum UrlError {
 }
 
 impl Location {
-    pub(super) fn parse(url: &str) -> Result<Self, Error> {
+    pub(super) fn parse(url: &str) -> Result<Self> {
         let location = match url.trim().split_once("://") {
             Some(("sqlite", path)) => sqlite(path),
             Some(("postgres" | "postgresql", rest)) => PostgresServer::parse(rest)

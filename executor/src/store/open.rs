@@ -11,7 +11,7 @@ use std::{
 };
 
 use super::{
-    Error, Store,
+    Error, Result, Store,
     database::{
         Database, DatabaseSession,
         Value::{Blob, Int},
@@ -55,7 +55,7 @@ const MIGRATION_LIMIT: Duration = Duration::from_secs(300);
 impl Store {
     /// Opens the store at `url`. For SQLite, `key_file` defaults to PATH.key, which is created with
     /// the database.
-    pub(crate) async fn open(url: &str, key_file: Option<&Path>) -> Result<Self, Error> {
+    pub(crate) async fn open(url: &str, key_file: Option<&Path>) -> Result<Self> {
         let database = Database::new(Location::parse(url)?);
         match prepare(&database, key_file).await {
             Ok(keys) => Ok(Self {
@@ -76,7 +76,7 @@ impl Store {
     }
 }
 
-async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, Error> {
+async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys> {
     let location = &database.location;
     let file = match (key_file, location) {
         (Some(file), _) => {
@@ -156,7 +156,7 @@ fn needs_migration(version: usize) -> bool {
 async fn state(
     database: &Database,
     session: &mut DatabaseSession<'_>,
-) -> Result<(usize, Vec<Vec<u8>>), Error> {
+) -> Result<(usize, Vec<Vec<u8>>)> {
     let location = &database.location;
     // A PostgreSQL database can be shared with other programs.
     let sql = match location {
@@ -192,7 +192,7 @@ async fn state(
 }
 
 /// Reads the key file, which must have one of the database's keys if there are any.
-fn matching(database: &Database, file: &Path, ids: &[Vec<u8>]) -> Result<Keys, Error> {
+fn matching(database: &Database, file: &Path, ids: &[Vec<u8>]) -> Result<Keys> {
     let location = &database.location;
     let name = file.display();
     if !ids.is_empty() && matches!(file.try_exists(), Ok(false)) {
@@ -237,7 +237,7 @@ fn cannot_create(path: &Path, error: &io::Error) -> Error {
 
 /// Turns on the write-ahead log, with which readers and the writer do not block each other. The
 /// file remembers it.
-async fn use_wal(database: &Database) -> Result<(), Error> {
+async fn use_wal(database: &Database) -> Result<()> {
     let deadline = Instant::now() + BUSY_TIMEOUT;
     (|| async { database.writer().await?.script("PRAGMA journal_mode = WAL").await })
         .retry(pauses::until(deadline, pauses::constant(Duration::from_millis(5))))

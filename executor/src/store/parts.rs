@@ -5,7 +5,7 @@ use itertools::Itertools as _;
 use prost::Message;
 
 use super::{
-    Error, RunClaim, Store,
+    Error, Result, RunClaim, Store,
     database::{
         DatabaseSession, SqlParameters,
         Value::{Blob, Int, Text},
@@ -93,7 +93,7 @@ impl Store {
         session: &mut DatabaseSession<'_>,
         run: RunRowRef<'_>,
         mut parts: impl Iterator<Item = PartRow> + Send,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         loop {
             let mut some = Vec::new();
             let mut bytes = 0;
@@ -129,7 +129,7 @@ impl Store {
         session: &mut DatabaseSession<'_>,
         run: RunRowRef<'_>,
         kind: &str,
-    ) -> Result<Option<Bytes>, Error> {
+    ) -> Result<Option<Bytes>> {
         let sql = "SELECT encrypted FROM run_parts WHERE run = $1 AND kind = $2";
         let row = session.scalar::<Vec<u8>>(sql, &[Int(run.number), Text(kind)]).await?;
         row.map(|value| self.decrypt(run, ValueLocation { of: run.id, kind, position: 0 }, value))
@@ -143,7 +143,7 @@ impl Store {
         run: RunRowRef<'_>,
         kind: &str,
         after: i64,
-    ) -> Result<Vec<Bytes>, Error> {
+    ) -> Result<Vec<Bytes>> {
         let sql = "SELECT position, CAST(length(encrypted) AS BIGINT) FROM run_parts WHERE run = \
                    $1 AND kind = $2 AND position > $3 ORDER BY position LIMIT $4";
         let sizes = session
@@ -184,7 +184,7 @@ impl Store {
         run: RunRowRef<'_>,
         kind: &str,
         length: i64,
-    ) -> Result<Vec<Bytes>, Error> {
+    ) -> Result<Vec<Bytes>> {
         self.items_while(session, run, (kind, length), |_| true).await
     }
 
@@ -195,7 +195,7 @@ impl Store {
         run: RunRowRef<'_>,
         (kind, length): (&str, i64),
         mut fits: impl FnMut(usize) -> bool,
-    ) -> Result<Vec<Bytes>, Error> {
+    ) -> Result<Vec<Bytes>> {
         let mut items = Vec::new();
         while integer(items.len()) < length {
             let more = self.some_items(session, run, kind, integer(items.len())).await?;
@@ -212,7 +212,7 @@ impl Store {
         run: RunRowRef<'_>,
         place: ValueLocation<'_>,
         value: Vec<u8>,
-    ) -> Result<Bytes, Error> {
+    ) -> Result<Bytes> {
         self.keys.decrypt(place, value).map_err(|why| match why {
             Undecryptable::Damaged => self.lost(run, place.kind),
             Undecryptable::UnknownKey => self.lacks_key("run", run.id),
@@ -233,7 +233,7 @@ impl Store {
         run: RunRowRef<'_>,
         kind: &str,
         value: Bytes,
-    ) -> Result<M, Error> {
+    ) -> Result<M> {
         M::decode(value).map_err(|_| self.lost(run, kind))
     }
 

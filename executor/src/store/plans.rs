@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    EncodedPlan, Error, Store,
+    EncodedPlan, Error, Result, Store,
     database::{
         DatabaseSession,
         Value::{Blob, Int, Text},
@@ -19,7 +19,7 @@ const CHUNK: usize = 1024 * 1024;
 
 impl Store {
     /// Returns the plan of a run.
-    pub(crate) async fn plan(&self, run_id: &str) -> Result<Option<EncodedPlan>, Error> {
+    pub(crate) async fn plan(&self, run_id: &str) -> Result<Option<EncodedPlan>> {
         let mut session = self.database.snapshot().await?;
         let sql = "SELECT runs.number, plan, digest, size FROM runs LEFT JOIN plans ON \
                    plans.number = plan WHERE id = $1";
@@ -50,7 +50,7 @@ impl Store {
 
     /// Returns what identifies `steps` in the store. It changes with the key, so that no new run
     /// needs an old key.
-    pub(super) async fn digest_of(&self, steps: &Bytes) -> Result<Vec<u8>, Error> {
+    pub(super) async fn digest_of(&self, steps: &Bytes) -> Result<Vec<u8>> {
         let keys = self.keys.clone();
         let steps = steps.clone();
         let digest = tokio::task::spawn_blocking(move || keys.digest(&steps)).await;
@@ -66,7 +66,7 @@ impl Store {
         session: &mut DatabaseSession<'_>,
         digest: &[u8],
         steps: &[u8],
-    ) -> Result<i64, Error> {
+    ) -> Result<i64> {
         // The update below would make the runs of a rollout, which have one plan, wait for each
         // other's commits.
         let sql = "SELECT number FROM plans WHERE digest = $1 AND used > {now} - 10000 {key_share}";

@@ -7,7 +7,7 @@ use prost_types::Timestamp;
 use switchyard_proto::{Kept, v1};
 
 use super::{
-    Error, EventPage, Store, StoredProgress,
+    Error, EventPage, Result, Store, StoredProgress,
     claims::request,
     database::{
         DatabaseSession,
@@ -19,22 +19,22 @@ use super::{
 
 impl Store {
     /// Returns the run with this id.
-    pub(crate) async fn find(&self, run_id: &str) -> Result<Option<v1::RunInfo>, Error> {
+    pub(crate) async fn find(&self, run_id: &str) -> Result<Option<v1::RunInfo>> {
         self.info("id = $1", Text(run_id)).await
     }
 
     /// Returns the run that a request id has started.
-    pub(crate) async fn requested(&self, request_id: &str) -> Result<Option<v1::RunInfo>, Error> {
+    pub(crate) async fn requested(&self, request_id: &str) -> Result<Option<v1::RunInfo>> {
         self.info("request = $1", Blob(&request(request_id))).await
     }
 
-    async fn info(&self, condition: &str, value: Value<'_>) -> Result<Option<v1::RunInfo>, Error> {
+    async fn info(&self, condition: &str, value: Value<'_>) -> Result<Option<v1::RunInfo>> {
         let mut session = self.database.reader().await?;
         Ok(self.infos(&mut session, condition, &[value]).await?.pop().map(|(_, info)| info))
     }
 
     /// Returns a run with its header and summary.
-    pub(crate) async fn get(&self, run_id: &str) -> Result<Option<v1::GetRunResponse>, Error> {
+    pub(crate) async fn get(&self, run_id: &str) -> Result<Option<v1::GetRunResponse>> {
         let mut session = self.database.snapshot().await?;
         let Some((number, info)) =
             self.infos(&mut session, "id = $1", &[Text(run_id)]).await?.pop()
@@ -55,11 +55,7 @@ impl Store {
     }
 
     /// Returns the next events after sequence number `after`.
-    pub(crate) async fn events(
-        &self,
-        run_id: &str,
-        after: u64,
-    ) -> Result<Option<EventPage>, Error> {
+    pub(crate) async fn events(&self, run_id: &str, after: u64) -> Result<Option<EventPage>> {
         let mut session = self.database.snapshot().await?;
         let sql = "SELECT number, last_sequence, finished, verdict FROM runs WHERE id = $1";
         let row = session.row::<(i64, i64, Option<i64>, i64)>(sql, &[Text(run_id)]).await?;
@@ -79,7 +75,7 @@ impl Store {
     }
 
     /// Returns all that a new owner continues a run from. Fails as fenced if the run has ended.
-    pub(crate) async fn progress(&self, run_id: &str) -> Result<StoredProgress, Error> {
+    pub(crate) async fn progress(&self, run_id: &str) -> Result<StoredProgress> {
         let mut session = self.database.snapshot().await?;
         let sql = "SELECT number, last_sequence, checkpoints FROM runs WHERE id = $1 AND finished \
                    IS NULL";
@@ -95,7 +91,7 @@ impl Store {
     }
 
     /// Returns the checkpoints of a run that is revertible, or whose rollout is open.
-    pub(crate) async fn checkpoints(&self, run_id: &str) -> Result<Vec<Bytes>, Error> {
+    pub(crate) async fn checkpoints(&self, run_id: &str) -> Result<Vec<Bytes>> {
         self.checkpoints_while(run_id, |_| true).await
     }
 
@@ -104,7 +100,7 @@ impl Store {
         &self,
         run_id: &str,
         fits: impl FnMut(usize) -> bool,
-    ) -> Result<Vec<Bytes>, Error> {
+    ) -> Result<Vec<Bytes>> {
         let mut session = self.database.reader().await?;
         let row = session
             .row::<(i64, i64)>(
@@ -124,7 +120,7 @@ impl Store {
         session: &mut DatabaseSession<'_>,
         condition: &str,
         values: &[Value<'_>],
-    ) -> Result<Vec<(i64, v1::RunInfo)>, Error> {
+    ) -> Result<Vec<(i64, v1::RunInfo)>> {
         let sql = format!(
             "SELECT number, id, epoch, last_sequence, finished, verdict, (SELECT info FROM \
              run_infos WHERE run = number) FROM runs WHERE {condition}"

@@ -12,7 +12,7 @@ use prost::Message;
 use switchyard_proto::v1;
 
 use super::{
-    Error, Store, Subscriber,
+    Error, Result, Store, Subscriber,
     claims::request,
     database::{
         DatabaseSession, SqlParameters,
@@ -83,10 +83,7 @@ fn erase_checkpoints(rollout: i64) -> String {
 impl Store {
     /// Stores a rollout. Returns `None` if another one has its request id or one of its
     /// deployments.
-    pub(crate) async fn create_rollout(
-        &self,
-        new: &NewRollout,
-    ) -> Result<Option<RolloutKey>, Error> {
+    pub(crate) async fn create_rollout(&self, new: &NewRollout) -> Result<Option<RolloutKey>> {
         let id = new.first.info.rollout_id.clone();
         let request = request(&new.request_id);
         let design = digest(&[&new.design]);
@@ -134,8 +131,8 @@ impl Store {
         &self,
         key: &RolloutKey,
         known: i64,
-        decide: impl FnOnce(Vec<Bytes>) -> Result<Option<RolloutCommit>, Error>,
-    ) -> Result<(), Error> {
+        decide: impl FnOnce(Vec<Bytes>) -> Result<Option<RolloutCommit>>,
+    ) -> Result<()> {
         let mut session = self.database.transaction().await?;
         let sql =
             "UPDATE rollouts SET version = version WHERE number = $1 AND id = $2 RETURNING version";
@@ -147,11 +144,7 @@ impl Store {
     }
 
     /// Returns the rows of a log after the first `known`. Fails as fenced if the store has fewer.
-    pub(crate) async fn rollout_log(
-        &self,
-        key: &RolloutKey,
-        known: i64,
-    ) -> Result<Vec<Bytes>, Error> {
+    pub(crate) async fn rollout_log(&self, key: &RolloutKey, known: i64) -> Result<Vec<Bytes>> {
         let sql = "SELECT version FROM rollouts WHERE number = $1 AND id = $2";
         Ok(self.read_log(&mut self.database.reader().await?, sql, key, known).await?.1)
     }
@@ -163,7 +156,7 @@ impl Store {
         sql: &str,
         key: &RolloutKey,
         known: i64,
-    ) -> Result<(i64, Vec<Bytes>), Error> {
+    ) -> Result<(i64, Vec<Bytes>)> {
         let version = session.scalar::<i64>(sql, &[Int(key.number), Text(&key.id)]).await?;
         let version = version.filter(|version| *version >= known).ok_or(Error::Fenced)?;
         let mut rows = Vec::new();
@@ -182,7 +175,7 @@ impl Store {
         key: &RolloutKey,
         version: i64,
         change: &RolloutCommit,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         self.put_row(&mut session, key, (LOG, version), &change.entries).await?;
         let number = key.number;
         for subscriber in &change.subscribers {
@@ -218,13 +211,13 @@ impl Store {
     pub(crate) async fn delete_rollout(
         &self,
         RolloutKey { number, .. }: &RolloutKey,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let sql =
             format!("{}; DELETE FROM rollouts WHERE number = {number}", erase_checkpoints(*number));
         self.database.transaction().await?.commit_after(&sql).await
     }
 
-    pub(crate) async fn find_rollout(&self, by: By<'_>) -> Result<Option<RolloutKey>, Error> {
+    pub(crate) async fn find_rollout(&self, by: By<'_>) -> Result<Option<RolloutKey>> {
         let (column, value) = match by {
             By::Id(id) => ("id", Text(id)),
             By::Number(number) => ("number", Int(number)),
@@ -240,7 +233,7 @@ impl Store {
             .map(|(number, id)| RolloutKey { number, id }))
     }
 
-    pub(crate) async fn rollout_part(&self, key: &RolloutKey, kind: &str) -> Result<Bytes, Error> {
+    pub(crate) async fn rollout_part(&self, key: &RolloutKey, kind: &str) -> Result<Bytes> {
         let mut session = self.database.reader().await?;
         let mut value = Vec::new();
         let mut rows = 0;
@@ -256,10 +249,7 @@ impl Store {
     }
 
     /// Returns the number of rows in the logs of these rollouts.
-    pub(crate) async fn rollout_versions(
-        &self,
-        numbers: &[i64],
-    ) -> Result<HashMap<i64, i64>, Error> {
+    pub(crate) async fn rollout_versions(&self, numbers: &[i64]) -> Result<HashMap<i64, i64>> {
         let mut all = HashMap::new();
         for some in numbers.chunks(ROWS) {
             let (list, values) = SqlParameters::numbers(some);
@@ -282,7 +272,7 @@ impl Store {
         v1::ListRolloutsRequest { open, rollout_id_prefix, .. }: &v1::ListRolloutsRequest,
         before: i64,
         most: usize,
-    ) -> Result<Vec<(RolloutKey, v1::RolloutInfo)>, Error> {
+    ) -> Result<Vec<(RolloutKey, v1::RolloutInfo)>> {
         let open = if *open { "AND finished IS NULL" } else { "" };
         let sql = format!(
             "SELECT number, id, info FROM rollouts WHERE number < $1 AND substr(id, 1, \
@@ -310,7 +300,7 @@ impl Store {
     pub(crate) async fn reserved_by_rollouts(
         &self,
         design: &str,
-    ) -> Result<HashMap<Vec<u8>, String>, Error> {
+    ) -> Result<HashMap<Vec<u8>, String>> {
         let sql = "SELECT place, id FROM rollout_deployments JOIN rollouts ON number = rollout \
                    WHERE design = $1";
         Ok(self
@@ -330,7 +320,7 @@ impl Store {
         task: StoredTask,
         design: &str,
         key: &[u8; 16],
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<Option<String>> {
         let design = digest(&[design]);
         let mut session = self.database.writer().await?;
         // The task's row shows that the rollout is still open. A key that was added after its end
@@ -357,7 +347,7 @@ impl Store {
         key: &RolloutKey,
         (kind, position): (&str, i64),
         value: &[u8],
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let encrypted = self.keys.encrypt(ValueLocation { of: &key.id, kind, position }, value);
         let sql = "INSERT INTO rollout_parts (rollout, kind, position, encrypted) VALUES ($1, $2, \
                    $3, $4)";
@@ -373,7 +363,7 @@ impl Store {
         key: &RolloutKey,
         kind: &str,
         (first, last): (i64, i64),
-    ) -> Result<Vec<Bytes>, Error> {
+    ) -> Result<Vec<Bytes>> {
         let sql = "SELECT encrypted FROM rollout_parts WHERE rollout = $1 AND kind = $2 AND \
                    position BETWEEN $3 AND $4 ORDER BY position";
         let mut rows = session

@@ -6,7 +6,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 
 use super::{
-    Error, Store,
+    Result, Store,
     claims::held,
     database::{
         DatabaseSession,
@@ -91,7 +91,7 @@ impl StoredTask {
         session: &mut DatabaseSession<'_>,
         run: i64,
         owner: &str,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let sql = "INSERT INTO rollout_runs (run, rollout) SELECT $1, rollout FROM rollout_tasks \
                    WHERE rollout = $2 AND position = $3 AND task = $4 AND owner = $5 {key_share}";
         let values = [
@@ -149,7 +149,7 @@ impl Store {
         queue: i64,
         limit: impl Fn(TaskKind) -> usize,
         term: Duration,
-    ) -> Result<Vec<StoredTask>, Error> {
+    ) -> Result<Vec<StoredTask>> {
         let (mut own, claimable_kinds) = self.look_at_queue(owner, queue).await?;
         for kind in claimable_kinds {
             let held = own.iter().filter(|task| task.kind == kind).count();
@@ -175,7 +175,7 @@ impl Store {
         &self,
         owner: &str,
         queue: i64,
-    ) -> Result<(Vec<StoredTask>, Vec<TaskKind>), Error> {
+    ) -> Result<(Vec<StoredTask>, Vec<TaskKind>)> {
         // Every executor asks this several times a second, so one statement answers both questions.
         // It adds a row for each kind that can be claimed, with a number that no rollout has.
         const NO_ROLLOUT: i64 = 0;
@@ -198,7 +198,7 @@ impl Store {
     }
 
     /// Lets the claims of `owner` expire `term` from now.
-    pub(crate) async fn renew_tasks(&self, owner: &str, term: Duration) -> Result<(), Error> {
+    pub(crate) async fn renew_tasks(&self, owner: &str, term: Duration) -> Result<()> {
         let sql = format!(
             "UPDATE rollout_tasks SET expires = {{now}} + $2 WHERE ({KEY}) IN (SELECT {KEY} FROM \
              rollout_tasks WHERE owner = $1 {{skip_updated}})"
@@ -218,7 +218,7 @@ impl Store {
         task: StoredTask,
         whom: Deferred,
         pause: Duration,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let others = match whom {
             Deferred::Task => String::new(),
             Deferred::Rollout => {
@@ -241,7 +241,7 @@ impl Store {
     }
 
     /// Reports whether a rollout has tasks, and no executor has had one of them for this time.
-    pub(crate) async fn is_unattended(&self, rollout: i64, time: Duration) -> Result<bool, Error> {
+    pub(crate) async fn is_unattended(&self, rollout: i64, time: Duration) -> Result<bool> {
         let sql = "SELECT max(expires) - {now} FROM rollout_tasks WHERE rollout = $1";
         let left =
             self.database.reader().await?.scalar::<Option<i64>>(sql, &[Int(rollout)]).await?;

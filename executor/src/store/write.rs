@@ -7,7 +7,7 @@ use prost::Message;
 use switchyard_proto::v1;
 
 use super::{
-    CommitBatch, Error, NewRun, RunClaim, RunResult, Store,
+    CommitBatch, Error, NewRun, Result, RunClaim, RunResult, Store,
     claims::request,
     contexts,
     database::{
@@ -26,7 +26,7 @@ impl Store {
         run: &NewRun,
         owner: &str,
         term: Duration,
-    ) -> Result<Option<RunClaim>, Error> {
+    ) -> Result<Option<RunClaim>> {
         let NewRun { info, request_id, contexts, header, plan, secrets, checkpoints, parent } = run;
         let id = info.run_id.as_str();
         let claim = |number| RunClaim { run_id: id.into(), epoch: 1, number };
@@ -86,7 +86,7 @@ impl Store {
 
     /// Commits a batch, if the claim is still the run's. What is already stored of it is skipped,
     /// so it can be repeated after a lost response.
-    pub(crate) async fn append(&self, claim: &RunClaim, batch: &CommitBatch) -> Result<(), Error> {
+    pub(crate) async fn append(&self, claim: &RunClaim, batch: &CommitBatch) -> Result<()> {
         let run = claim.run();
         let mut session = self.database.transaction().await?;
         // This lock keeps a takeover out, and lets renewals pass.
@@ -142,7 +142,7 @@ impl Store {
 
     /// Checks that a run of `bytes` could be stored: writes one, and deletes it in the same
     /// transaction.
-    pub(crate) async fn probe(&self, bytes: usize) -> Result<(), Error> {
+    pub(crate) async fn probe(&self, bytes: usize) -> Result<()> {
         let uuid = uuid::Uuid::new_v4();
         // Negative, so that it uses up no number of a run.
         let run = RunRowRef { number: -1 - i64::from(uuid.as_fields().0), id: &uuid.to_string() };
@@ -169,7 +169,7 @@ impl Store {
         session: &mut DatabaseSession<'_>,
         run: RunRowRef<'_>,
         end: &RunResult,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool> {
         session.execute("DELETE FROM run_owners WHERE run = $1", &[Int(run.number)]).await?;
         let sql = "SELECT info, (SELECT rollout FROM rollout_runs WHERE run = $1) FROM run_infos \
                    WHERE run = $1";

@@ -9,7 +9,7 @@ use super::report;
 use crate::{
     args::{self, Need, connect},
     deployment::subcommand::Subcommand,
-    error::{Error, Exit},
+    error::{Exit, Result},
     input::sops::WithoutKey,
     interrupt::interruptible,
     output::{self, Screen, html::file::ReportFile},
@@ -24,7 +24,7 @@ pub(super) async fn run(
     flags: &args::ProjectArgs,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let began = Instant::now();
     let run = &subcommand.flags;
     let input = &run.input;

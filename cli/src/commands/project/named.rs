@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::{
     args::{Command, NamedDeployment},
     client::connect::Executor,
-    error::Error,
+    error::{Error, Result},
     input::{listener::NoListener, sops::WithoutKey},
     output::Screen,
     project::{
@@ -19,10 +19,7 @@ use crate::{
 /// Points `history`, `get`, `rollback` or `test` at the place that the project gives its
 /// deployment. Any other command that has only a name keeps its meaning, but says so if the project
 /// in the current folder has that name.
-pub(in crate::commands) async fn place(
-    command: &mut Command,
-    screen: &Screen,
-) -> Result<(), Error> {
+pub(in crate::commands) async fn place(command: &mut Command, screen: &Screen) -> Result<()> {
     let Some(named) = command.named_deployment() else { return Ok(()) };
     if !named.project.is_given() {
         return check_without_project(&named, screen).await;
@@ -41,7 +38,7 @@ async fn find(
     project: &Project,
     named: &NamedDeployment<'_>,
     executor: &Executor,
-) -> Result<(String, Vec<String>), Error> {
+) -> Result<(String, Vec<String>)> {
     if named.name.is_empty() {
         let names: Vec<_> = project.deployments.iter().map(|declared| &declared.name).collect();
         let names = some_of(&names, 8);
@@ -68,7 +65,7 @@ async fn find(
 
 /// Fails if the command would write to the current context, and the project has the deployment only
 /// on other clusters.
-async fn check_without_project(named: &NamedDeployment<'_>, screen: &Screen) -> Result<(), Error> {
+async fn check_without_project(named: &NamedDeployment<'_>, screen: &Screen) -> Result<()> {
     let file = named.project.file();
     if named.name.is_empty() || !file.is_file() {
         return Ok(());

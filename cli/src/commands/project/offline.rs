@@ -11,7 +11,7 @@ use crate::{
         render::print,
     },
     deployment::{given, session::Recording},
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     input::deployment_source::DeploymentSource,
     interrupt::interruptible,
     output::{Screen, json, picture, text},
@@ -41,7 +41,7 @@ pub(super) async fn validate(
     offline: &Offline,
     output: Output,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let is_json = output.is_json();
     let read =
         LoadedProject::read(input, flags, offline, PlanPurpose::Validate, is_json, screen).await?;
@@ -69,7 +69,7 @@ pub(super) async fn plan(
     offline: &Offline,
     format: PlanFormat,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let is_json = format == PlanFormat::Json;
     let read =
         LoadedProject::read(input, flags, offline, PlanPurpose::Plan, is_json, screen).await?;
@@ -102,7 +102,7 @@ pub(super) async fn render(
     flags: &Render,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let Render { input, project, without_cluster: offline, output, .. } = flags;
     let is_json = output.is_json();
     let kubeconfig = offline.kubeconfig.as_deref();
@@ -162,7 +162,7 @@ impl<'a> LoadedProject<'a> {
         purpose: PlanPurpose,
         is_json: bool,
         screen: &'a Screen,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         let mut files = ProjectFiles::new(flags.file(), purpose.without_key(), screen);
         let project = Project::read(flags.choice(), Extent::All, &mut files).await?;
         project.report_doubts(input.strict, &mut files)?;
@@ -190,7 +190,7 @@ impl<'a> LoadedProject<'a> {
         Ok(Self { input, is_json, screen, project, clusters, tasks })
     }
 
-    async fn plans(&self, target: RenderTarget<'_>) -> Result<Vec<Plan>, Error> {
+    async fn plans(&self, target: RenderTarget<'_>) -> Result<Vec<Plan>> {
         let planner = connect::planner(self.input).await?;
         let preparer = Preparer {
             project: &self.project,
@@ -215,11 +215,7 @@ impl<'a> LoadedProject<'a> {
 
 /// Returns the clusters of the environment: those that `--context` names, or all. If the kubeconfig
 /// cannot resolve the patterns, they stand in for their clusters.
-async fn clusters(
-    project: &Project,
-    named: &[String],
-    offline: &Offline,
-) -> Result<Vec<String>, Error> {
+async fn clusters(project: &Project, named: &[String], offline: &Offline) -> Result<Vec<String>> {
     let fleet = project.fleet();
     if !named.is_empty() {
         fleet.check_members(named)?;

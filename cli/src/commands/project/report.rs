@@ -3,7 +3,7 @@
 use crate::{
     client::connect::Executor,
     deployment::rollout::report,
-    error::Error,
+    error::Result,
     output::{
         Screen,
         html::{
@@ -20,7 +20,7 @@ pub(super) async fn write(
     file: ReportFile,
     executor: &Executor,
     screen: &Screen,
-) -> Result<(), Error> {
+) -> Result<()> {
     let mut links = Vec::new();
     for row in &outcome.rows {
         let mut row_links = Vec::new();

@@ -10,7 +10,7 @@ use crate::{
     args::{self, DeploymentArgs, connect},
     client::{connect::Executor, records},
     commands::records::{PAUSE, StatusView, exit},
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     input::sops::WithoutKey,
     interrupt::interruptible,
     output::{self, Screen, text},
@@ -31,7 +31,7 @@ pub(super) async fn run(
     watches: bool,
     screen: &Screen,
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let mut files = ProjectFiles::new(flags.file(), WithoutKey::UsePlaceholders, screen);
     let project =
         interruptible(stop, Project::read(flags.choice(), Extent::Names, &mut files)).await?;
@@ -53,7 +53,7 @@ async fn show(
     watches: bool,
     executor: &Executor,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let clusters = task::clusters(project, &named.clusters.contexts, executor).await?;
     let only = Vec::from_iter(Some(named.name().to_owned()).filter(|name| !name.is_empty()));
     let selection = Selection { only, ..Selection::default() };
@@ -82,7 +82,7 @@ async fn read(
     selection: &Selection,
     clusters: &[String],
     executor: &Executor,
-) -> Result<Vec<Status>, Error> {
+) -> Result<Vec<Status>> {
     let chosen = project.choose(selection, clusters)?;
     let records = task::read_records(project, clusters, executor).await?;
     let likenesses = &Default::default();
@@ -112,7 +112,7 @@ async fn of_one(
     clusters: &[String],
     ownership: &Ownership<'_>,
     executor: &Executor,
-) -> Result<Status, Error> {
+) -> Result<Status> {
     let records = ownership.records;
     let mut responses = Vec::new();
     let mut own = Vec::new();

@@ -11,7 +11,7 @@ use crate::{
         approval::{Stdin, Terminal},
         rollout::follow::RolloutFollower,
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{self, Format, Screen, json, text},
     view::{
@@ -24,10 +24,7 @@ use crate::{
 /// Number of runs that are read at the same time.
 const AT_ONCE: usize = 16;
 
-pub(super) async fn run(
-    flags: &args::Abort,
-    follower: &mut RolloutFollower<'_>,
-) -> Result<Exit, Error> {
+pub(super) async fn run(flags: &args::Abort, follower: &mut RolloutFollower<'_>) -> Result<Exit> {
     if flags.dry_run {
         if follower.view.has_ended() {
             return Err(Error::Usage("the rollout has ended, so there is nothing to abort".into()));
@@ -48,7 +45,7 @@ pub(super) async fn run(
 }
 
 /// Shows what will be reverted and deleted, and asks for approval.
-async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<(), Error> {
+async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<()> {
     let RolloutFollower { screen, stop, view, .. } = follower;
     match interruptible(stop, reversals(flags, follower)).await {
         Ok(reversals) if reversals.is_empty() => return Ok(()),
@@ -72,7 +69,7 @@ async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<
 async fn reversals(
     flags: &args::Abort,
     follower: &RolloutFollower<'_>,
-) -> Result<Vec<(Reversal, Vec<String>)>, Error> {
+) -> Result<Vec<(Reversal, Vec<String>)>> {
     let runs = if flags.keep { Vec::new() } else { reversal::runs_to_revert(&follower.view) };
     let reading = stream::iter(runs).map(async |(cluster, run_id)| {
         let events = follower.events(run_id).await?;
@@ -87,7 +84,7 @@ pub(super) async fn unreadable(
     rollout_id: String,
     format: Format,
     screen: &Screen,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let request = v1::AbortRolloutRequest { rollout_id, keep: true, ..Default::default() };
     let response =
         executor.rollouts.clone().abort_rollout(request).await.map_err(Error::Refused)?;

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     client::{connect::Executor, dial::Transport, rollout, run},
     deployment::approval::Terminal,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{
         self, Attendance, Format, LiveRollout, Screen,
@@ -49,7 +49,7 @@ impl RolloutFollower<'_> {
         self.executor.rollouts.clone()
     }
 
-    pub(crate) async fn watch(&mut self, is_done: fn(&View) -> bool) -> Result<(), Error> {
+    pub(crate) async fn watch(&mut self, is_done: fn(&View) -> bool) -> Result<()> {
         let Self { executor, screen, format, .. } = *self;
         let request = v1::GetRolloutRequest { rollout_id: self.id() };
         let live = RefCell::new(LiveRollout::after(&self.view, screen, format));
@@ -81,13 +81,13 @@ impl RolloutFollower<'_> {
     }
 
     /// Reads the events that the rollout has so far.
-    pub(crate) async fn refresh(&mut self) -> Result<(), Error> {
+    pub(crate) async fn refresh(&mut self) -> Result<()> {
         self.watch(|_| true).await
     }
 
     /// Follows the rollout until it ends or waits for somebody else. An interrupt pauses it.
     /// With a `terminal`, the user is asked to approve each stage that waits for that.
-    pub(crate) async fn follow(&mut self, terminal: Option<&Terminal>) -> Result<Exit, Error> {
+    pub(crate) async fn follow(&mut self, terminal: Option<&Terminal>) -> Result<Exit> {
         loop {
             match self.stop.run_until_cancelled(self.watch(View::is_at_rest)).await {
                 Some(watched) => watched?,
@@ -123,7 +123,7 @@ impl RolloutFollower<'_> {
             && settings.is_some_and(|settings| !settings.separate_approver)
     }
 
-    pub(crate) async fn pause_after_interrupt(&mut self) -> Result<Exit, Error> {
+    pub(crate) async fn pause_after_interrupt(&mut self) -> Result<Exit> {
         // A rollback is not paused: cut short, it would leave the fleet in a state that nobody
         // asked for.
         if self.view.info.state() != RolloutState::RollingBack
@@ -137,7 +137,7 @@ impl RolloutFollower<'_> {
         Ok(Exit::Interrupted)
     }
 
-    pub(crate) async fn ask_for_approval(&self, terminal: &Terminal) -> Result<(), Error> {
+    pub(crate) async fn ask_for_approval(&self, terminal: &Terminal) -> Result<()> {
         let _turn =
             interruptible(self.stop, async { Ok::<_, Error>(self.screen.turn().await) }).await?;
         self.screen.note(&format!(
@@ -155,14 +155,14 @@ impl RolloutFollower<'_> {
     }
 
     /// Without a digest, approves the diffs of the view.
-    pub(crate) async fn approve(&self, digest: Option<String>) -> Result<(), Error> {
+    pub(crate) async fn approve(&self, digest: Option<String>) -> Result<()> {
         let digest =
             digest.or_else(|| Some(self.view.awaited()?.digest.clone())).unwrap_or_default();
         let request = v1::ApproveRolloutRequest { rollout_id: self.id(), digest };
         self.client().approve_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
-    pub(crate) async fn pause(&self, reason: String) -> Result<(), Error> {
+    pub(crate) async fn pause(&self, reason: String) -> Result<()> {
         let request = v1::PauseRolloutRequest {
             rollout_id: self.id(),
             reason,
@@ -171,7 +171,7 @@ impl RolloutFollower<'_> {
         self.client().pause_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
-    pub(crate) async fn resume(&self, failed: FailedClusters) -> Result<(), Error> {
+    pub(crate) async fn resume(&self, failed: FailedClusters) -> Result<()> {
         let request = v1::ResumeRolloutRequest {
             rollout_id: self.id(),
             failed: failed.into(),
@@ -181,7 +181,7 @@ impl RolloutFollower<'_> {
     }
 
     /// Also has an executor in this process take over the work of a command that was killed.
-    pub(super) async fn resume_if_interrupted(&self) -> Result<(), Error> {
+    pub(super) async fn resume_if_interrupted(&self) -> Result<()> {
         let request = v1::ResumeRolloutRequest {
             rollout_id: self.id(),
             only_interrupted: true,
@@ -190,17 +190,14 @@ impl RolloutFollower<'_> {
         self.client().resume_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
-    pub(crate) async fn abort(&self, reason: String, keep: bool) -> Result<(), Error> {
+    pub(crate) async fn abort(&self, reason: String, keep: bool) -> Result<()> {
         let request = v1::AbortRolloutRequest { rollout_id: self.id(), reason, keep };
         self.client().abort_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
     /// Returns the diffs of the last dry runs on the clusters that are `wanted`, with what is equal
     /// shown once.
-    pub(super) async fn diffs(
-        &self,
-        wanted: impl Fn(&RolloutCluster) -> bool,
-    ) -> Result<String, Error> {
+    pub(super) async fn diffs(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Result<String> {
         let mut dry_runs = RolloutDryRuns::default();
         for (run_id, clusters) in self.view.by_diff(wanted) {
             let names = clusters.iter().map(|cluster| cluster.name.clone()).collect();
@@ -209,7 +206,7 @@ impl RolloutFollower<'_> {
         Ok(dry_runs.diff(self.view.clusters.iter().map(|cluster| &cluster.name)))
     }
 
-    async fn awaited_diffs(&self) -> Result<String, Error> {
+    async fn awaited_diffs(&self) -> Result<String> {
         let stage = self.view.awaited().map(stage_name);
         self.diffs(|cluster| {
             Some(&*cluster.stage) == stage && cluster.state() == RolloutClusterState::Waiting
@@ -219,7 +216,7 @@ impl RolloutFollower<'_> {
 
     /// Reads a run that has ended. An interrupt does not stop this, since the command shows the
     /// diffs also after one.
-    pub(crate) async fn events(&self, run_id: &str) -> Result<Vec<v1::ExecuteResponse>, Error> {
+    pub(crate) async fn events(&self, run_id: &str) -> Result<Vec<v1::ExecuteResponse>> {
         let source = run::EventSource::Watch { run_id: run_id.into() };
         run::events(self.executor, source, self.screen, &CancellationToken::new()).await
     }

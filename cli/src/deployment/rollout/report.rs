@@ -8,7 +8,7 @@ use tonic::Code;
 
 use crate::{
     client::{connect::Executor, rollout, run},
-    error::Error,
+    error::{Error, Result},
     output::{
         Screen,
         html::{
@@ -25,7 +25,7 @@ pub(crate) async fn write(
     screen: &Screen,
     id: &str,
     file: ReportFile,
-) -> Result<(), Error> {
+) -> Result<()> {
     let writing = async {
         // The follower's view may have begun with the state of the rollout, and only the events
         // have its history.
@@ -52,7 +52,7 @@ async fn write_runs(
     screen: &Screen,
     beside: &Path,
     report: &mut RolloutReport,
-) -> Result<(), Error> {
+) -> Result<()> {
     let folder = Folder::beside(beside)?;
     let dry_runs_shown = report.dry_runs_shown(None);
     for cluster in &report.view.clusters {

@@ -23,7 +23,7 @@ use crate::{
         session::{Mode, Session},
     },
     digest::{self, Digest},
-    error::{Error, Exit, violations},
+    error::{Error, Exit, Result, violations},
     input::{deployment_source::DeploymentSource, home::IN_CLUSTER},
     interrupt::interruptible,
     output::{self, Format, html::file::ReportFile, text},
@@ -54,7 +54,7 @@ impl Staged {
         deployment: &mut Deployment<'_>,
         named: &[String],
         executor: &Executor,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         let strategy = deployment
             .fleet
             .as_ref()
@@ -77,7 +77,7 @@ impl Staged {
         inputs: &mut Inputs,
         strategy: v1::Strategy,
         unplanned: Vec<v1::UnplannedCluster>,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         let digest_of_settings = inputs.digest();
         let digest_of_files =
             matches!(inputs.source, DeploymentSource::Files { .. }).then_some(digest_of_settings);
@@ -91,7 +91,7 @@ impl Staged {
         strategy: &v1::Strategy,
         named: &[String],
         executor: &Executor,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         if !executor.has_feature("store").await? {
             let advice = if executor.is_server() {
                 "the server of --executor has none"
@@ -110,7 +110,7 @@ impl Staged {
     }
 
     /// Returns the clusters that get a plan, at least one.
-    fn planned(&self) -> Result<Vec<String>, Error> {
+    fn planned(&self) -> Result<Vec<String>> {
         let mut clusters = in_stages(&self.strategy);
         clusters.retain(|name| self.unplanned.iter().all(|cluster| cluster.name != *name));
         match self.unplanned.first() {
@@ -132,7 +132,7 @@ impl Staged {
         session: &Session<'_>,
         origin: Origin<'_>,
         terminal: Option<&Terminal>,
-    ) -> Result<(DeploymentRollout, Exit), Error> {
+    ) -> Result<(DeploymentRollout, Exit)> {
         let &Session { executor, format, screen, stop, .. } = session;
         let (started, _) = self.start(session, origin, &Mode::Run).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
@@ -156,7 +156,7 @@ impl Staged {
         origin: Origin<'_>,
         report: Option<ReportFile>,
         mode: Mode,
-    ) -> Result<Exit, Error> {
+    ) -> Result<Exit> {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
         let hold = session.hold_of_flag(&origin)?;
         let (started, plan) = self.start(session, origin, &mode).await?;
@@ -213,7 +213,7 @@ impl Staged {
         session: &Session<'_>,
         mut origin: Origin<'_>,
         mode: &Mode,
-    ) -> Result<(v1::StartRolloutResponse, Plan), Error> {
+    ) -> Result<(v1::StartRolloutResponse, Plan)> {
         let &Session { executor, shows_diff, stop, .. } = session;
         let start = v1::Start {
             request_id: String::new(),
@@ -270,7 +270,7 @@ fn in_stages(strategy: &v1::Strategy) -> Vec<String> {
 
 /// Fails if a cluster that gets nothing is no context. Nothing else would look it up, so a
 /// misspelled name would pass.
-async fn check_exist(clusters: Vec<&String>, executor: &Executor) -> Result<(), Error> {
+async fn check_exist(clusters: Vec<&String>, executor: &Executor) -> Result<()> {
     if clusters.is_empty() {
         return Ok(());
     }
@@ -312,10 +312,7 @@ async fn why_unreachable(cluster: &str, executor: &Executor) -> Option<String> {
 
 /// Goes on with the open rollout of an earlier command, unless it waits for a decision. With a
 /// terminal, asks before that.
-async fn join(
-    follower: &mut RolloutFollower<'_>,
-    terminal: Option<&Terminal>,
-) -> Result<(), Error> {
+async fn join(follower: &mut RolloutFollower<'_>, terminal: Option<&Terminal>) -> Result<()> {
     let RolloutFollower { executor, screen, stop, .. } = *follower;
     follower.view = interruptible(stop, rollout::get(executor, &follower.id(), screen)).await?;
     let info = &follower.view.info;
@@ -332,7 +329,7 @@ async fn join(
 
 /// Prints the digest for a dry run of a rollout. It is that of a comparison of all clusters, as
 /// `diff` prints it. A rollout tolerates clusters that are down, and then has none.
-async fn show_digest(session: &Session<'_>, plan: &Plan, hold: Hold) -> Result<(), Error> {
+async fn show_digest(session: &Session<'_>, plan: &Plan, hold: Hold) -> Result<()> {
     let events = match session.held_preview(plan, Method::Compare, Format::Text, hold).await {
         Err(Error::Refused(_)) if session.digest.is_none() => return Ok(()),
         events => events?,
@@ -350,16 +347,13 @@ async fn check_digest(
     session: &Session<'_>,
     plan: &Plan,
     hold: Hold,
-) -> Result<(), Error> {
+) -> Result<()> {
     interruptible(follower.stop, follower.watch(View::is_at_rest)).await?;
     session.held_preview(plan, Method::Compare, Format::Text, hold).await.map(drop)
 }
 
 /// Resumes a rollout that has started paused, or aborts it if the `answer` is an error.
-async fn confirm(
-    follower: &mut RolloutFollower<'_>,
-    answer: Result<(), Error>,
-) -> Result<(), Error> {
+async fn confirm(follower: &mut RolloutFollower<'_>, answer: Result<()>) -> Result<()> {
     if let Err(error) = answer {
         withdraw(follower, error).await?;
     }
@@ -371,7 +365,7 @@ async fn confirm(
 }
 
 /// Waits for the dry runs, shows them and asks.
-async fn ask(follower: &mut RolloutFollower<'_>, terminal: &Terminal) -> Result<(), Error> {
+async fn ask(follower: &mut RolloutFollower<'_>, terminal: &Terminal) -> Result<()> {
     interruptible(follower.stop, follower.watch(View::is_at_rest)).await?;
     let view = &follower.view;
     if view.has_ended() || view.clusters.iter().all(|cluster| cluster.unchanged) {
@@ -385,7 +379,7 @@ async fn show_and_ask(
     follower: &RolloutFollower<'_>,
     terminal: &Terminal,
     question: &str,
-) -> Result<(), Error> {
+) -> Result<()> {
     let RolloutFollower { view, screen, stop, .. } = follower;
     let diffs = follower.diffs(|_| true).await?;
     screen.note(&format!(
@@ -399,7 +393,7 @@ async fn show_and_ask(
 /// Aborts a rollout that was not confirmed, since an open rollout keeps other runs from its
 /// deployment, and then fails with `why`. Succeeds without an abort if the rollout has ended, or
 /// somebody else has resumed it.
-async fn withdraw(follower: &mut RolloutFollower<'_>, why: Error) -> Result<(), Error> {
+async fn withdraw(follower: &mut RolloutFollower<'_>, why: Error) -> Result<()> {
     follower.refresh().await?;
     let has_begun = follower.view.stages.iter().any(|stage| stage.state() != StageState::Pending);
     if has_begun || follower.view.has_ended() {

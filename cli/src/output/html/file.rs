@@ -11,7 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tempfile::NamedTempFile;
 
 use crate::{
-    error::Error,
+    error::{Error, Result},
     output::{Screen, html},
     view::run::Run,
 };
@@ -26,7 +26,7 @@ pub(crate) struct ReportFile {
 
 impl ReportFile {
     /// Fails before the run if the file cannot be written.
-    pub(crate) fn prepare(path: &Path, screen: &Screen) -> Result<Self, Error> {
+    pub(crate) fn prepare(path: &Path, screen: &Screen) -> Result<Self> {
         let unusable = |why: &dyn std::fmt::Display| {
             Error::Usage(format!("--report {}: {why}", path.display()))
         };
@@ -51,15 +51,15 @@ impl ReportFile {
     }
 
     /// Does the same for the value of `--report`, if there is one.
-    pub(crate) fn of_flag(path: Option<&Path>, screen: &Screen) -> Result<Option<Self>, Error> {
+    pub(crate) fn of_flag(path: Option<&Path>, screen: &Screen) -> Result<Option<Self>> {
         path.map(|path| Self::prepare(path, screen)).transpose()
     }
 
-    pub(crate) fn write(self, run: &Run<'_>, preview: &Run<'_>) -> Result<(), Error> {
+    pub(crate) fn write(self, run: &Run<'_>, preview: &Run<'_>) -> Result<()> {
         self.write_page(html::page(run, preview))
     }
 
-    pub(crate) fn write_page(self, page: Result<String, askama::Error>) -> Result<(), Error> {
+    pub(crate) fn write_page(self, page: Result<String, askama::Error>) -> Result<()> {
         let Self { path, mut file, screen } = self;
         let page = page.map(|page| screen.for_output(&page));
         let written =
@@ -85,7 +85,7 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
-    pub(crate) fn beside(page: &Path) -> Result<Self, Error> {
+    pub(crate) fn beside(page: &Path) -> Result<Self> {
         let name = format!("{}-runs", page.file_stem().unwrap_or_default().display());
         let path = page.with_file_name(&name);
         std::fs::create_dir_all(&path)
@@ -99,7 +99,7 @@ impl Folder {
         what: &str,
         id: &str,
         screen: &Screen,
-    ) -> Result<(ReportFile, String), Error> {
+    ) -> Result<(ReportFile, String)> {
         let name = page_name(what, id);
         Ok((ReportFile::prepare(&self.path.join(&name), screen)?, format!("{}/{name}", self.url)))
     }

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     client::{plan::Plan, rollout, run::Method},
     deployment::{approval::Terminal, session::Session},
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{self, text},
     project::decide::machine::{Deployed, Progress},
@@ -104,7 +104,7 @@ impl<'a> Deployer<'a> {
         active: &ActiveTask<'a>,
         clusters: &[String],
         prunes: bool,
-    ) -> Result<Exit, Error> {
+    ) -> Result<Exit> {
         let began = Instant::now();
         loop {
             let ended = Box::pin(self.try_to_carry_out(active, clusters, prunes)).await;
@@ -131,7 +131,7 @@ impl<'a> Deployer<'a> {
         active: &ActiveTask<'a>,
         clusters: &[String],
         prunes: bool,
-    ) -> Result<Exit, Error> {
+    ) -> Result<Exit> {
         let stop = active.command.stop;
         let session = active.session();
         let (prepared, is_as_previewed) =
@@ -182,7 +182,7 @@ impl<'a> Deployer<'a> {
         &self,
         active: &ActiveTask<'a>,
         clusters: &[String],
-    ) -> Result<(Prepared<'a>, bool), Error> {
+    ) -> Result<(Prepared<'a>, bool)> {
         let mut assumed = Assumed::default();
         if clusters.len() < active.task.clusters.len() {
             assumed.clusters = Some(clusters.to_vec());

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{active::ActiveTask, search::object_on};
 use crate::{
     deployment::approval::Terminal,
-    error::Error,
+    error::Result,
     interrupt::interruptible,
     output::text,
     project::decide::removal::Removal,
@@ -18,7 +18,7 @@ pub(super) async fn confirm(
     active: &ActiveTask<'_>,
     terminal: &Terminal,
     now: &Run<'_>,
-) -> Result<(), Error> {
+) -> Result<()> {
     let approved = active.row().preview.as_ref().map(|preview| MergedChanges::of(&preview.run()));
     let approved = approved.unwrap_or_else(|| MergedChanges::of(&Run::default()));
     if approved.cover(&MergedChanges::of(now)) {
@@ -33,7 +33,7 @@ pub(super) async fn confirm_deletions(
     active: &ActiveTask<'_>,
     terminal: &Terminal,
     removal: &Removal,
-) -> Result<(), Error> {
+) -> Result<()> {
     let preview = active.row().preview.clone();
     let preview = preview.as_ref().map(RecordedRun::run).unwrap_or_default();
     let approved: BTreeSet<_> =
@@ -51,11 +51,7 @@ pub(super) async fn confirm_deletions(
 }
 
 /// Asks whether a deployment may make `changes` that its preview has not shown.
-async fn ask_again(
-    active: &ActiveTask<'_>,
-    terminal: &Terminal,
-    changes: &str,
-) -> Result<(), Error> {
+async fn ask_again(active: &ActiveTask<'_>, terminal: &Terminal, changes: &str) -> Result<()> {
     let session = active.session();
     let screen = session.screen;
     let asking = async {

@@ -15,7 +15,7 @@ use super::{active::ActiveTask, runs};
 use crate::{
     client::revisions::{self, ClusterRevision},
     deployment::origin::Origin,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     project::decide::{
         former::{self, Former},
         records::Records,
@@ -49,7 +49,7 @@ pub(super) async fn go_back(active: &ActiveTask<'_>) {
 }
 
 /// Returns the exit code of the rollback; `None` if there is nothing to go back to.
-async fn try_to_go_back(active: &ActiveTask<'_>) -> Result<Option<Exit>, Error> {
+async fn try_to_go_back(active: &ActiveTask<'_>) -> Result<Option<Exit>> {
     let task = active.task;
     let now = active.records.after_deploying().await?;
     let (installed, upgraded): (Vec<_>, Vec<_>) = task
@@ -126,11 +126,7 @@ fn run_to_revert(active: &ActiveTask<'_>) -> Option<String> {
     if row.runs.is_empty() && has_changed && has_ended { Some(record.run_id.clone()) } else { None }
 }
 
-async fn revert(
-    active: &ActiveTask<'_>,
-    run_id: String,
-    stop: &CancellationToken,
-) -> Result<Exit, Error> {
+async fn revert(active: &ActiveTask<'_>, run_id: String, stop: &CancellationToken) -> Result<Exit> {
     let task = active.task;
     task.screen.say_once(&format!("rolling back run {run_id}"));
 
@@ -147,7 +143,7 @@ fn revision_to_restore<'r>(
     cluster: &'r str,
     former: Former,
     now: &'r Records,
-) -> Result<Option<ClusterRevision<'r>>, Error> {
+) -> Result<Option<ClusterRevision<'r>>> {
     let row = active.row();
     let of_rollout = row.rollout.as_ref().and_then(|rollout| rollout.view.cluster(cluster));
     if row.rollout.is_some()
@@ -193,7 +189,7 @@ async fn restore(
     active: &ActiveTask<'_>,
     chosen: &[ClusterRevision<'_>],
     stop: &CancellationToken,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let task = active.task;
     let mut numbers = chosen.iter().map(|chosen| chosen.revision.number);
     let (label, in_words) = match numbers.all_equal_value() {
@@ -217,6 +213,6 @@ async fn restore(
     runs::execute(active, &session, origin, plan, None).await
 }
 
-fn cannot_roll_back<T>(cluster: &str, why: &str) -> Result<T, Error> {
+fn cannot_roll_back<T>(cluster: &str, why: &str) -> Result<T> {
     Err(Error::Cluster(format!("it keeps the new version: on cluster {cluster}, {why}")))
 }

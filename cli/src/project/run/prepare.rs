@@ -24,7 +24,7 @@ use crate::{
     deployment::{
         Calls, Inputs, origin::Origin, refuse_releases, rollout::start::Staged, session::Recording,
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     input::{
         chart::{Questions, is_failure_of_a_template, output::Api},
         deployment_source::DeploymentSource,
@@ -119,7 +119,7 @@ impl<'a> Preparer<'a> {
         tasks: &'a [DeploymentTask],
         refusal: impl Fn(&DeploymentTask) -> Option<Error>,
         is_whole: bool,
-    ) -> Result<Preparations<'a>, Error> {
+    ) -> Result<Preparations<'a>> {
         let needs: Vec<_> = tasks.iter().map(|task| task.needs.clone()).collect();
         let provided: Vec<_> = tasks.iter().map(|_| SetOnce::new()).collect();
 
@@ -171,7 +171,7 @@ impl<'a> Preparer<'a> {
         needs: &[Vec<usize>],
         provided: &[SetOnce<Provided>],
         refusal: impl Fn(&DeploymentTask) -> Option<Error>,
-    ) -> Result<Preparation<'a>, Error> {
+    ) -> Result<Preparation<'a>> {
         let task = &tasks[position];
         let earlier =
             all_needs(needs, &[position]).into_iter().map(|need| (&tasks[need], &provided[need]));
@@ -195,7 +195,7 @@ impl<'a> Preparer<'a> {
         &self,
         task: &'a DeploymentTask,
         needs: Vec<(&DeploymentTask, &SetOnce<Provided>)>,
-    ) -> Result<Preparation<'a>, Error> {
+    ) -> Result<Preparation<'a>> {
         let questions = questions(&task.inputs).await?;
 
         let mut assumed = Assumed { has_current_records: true, ..Assumed::default() };
@@ -237,7 +237,7 @@ impl<'a> Preparer<'a> {
         &self,
         task: &'a DeploymentTask,
         assumed: Assumed,
-    ) -> Result<Prepared<'a>, Error> {
+    ) -> Result<Prepared<'a>> {
         let map = self.screen.source_map();
         let mut inputs = task.inputs.clone();
         let questions = questions(&inputs).await?;
@@ -296,7 +296,7 @@ impl<'a> Preparer<'a> {
         inputs: &mut Inputs,
         mut unplanned: Vec<UnplannedCluster>,
         online: Online<'_>,
-    ) -> Result<Option<Staged>, Error> {
+    ) -> Result<Option<Staged>> {
         if !online.rolls_out || matches!(inputs.source, DeploymentSource::Name) {
             return Ok(None);
         }
@@ -406,7 +406,7 @@ pub(super) fn unread(records: &Records) -> Vec<UnplannedCluster> {
         .collect()
 }
 
-async fn questions(inputs: &Inputs) -> Result<Questions, Error> {
+async fn questions(inputs: &Inputs) -> Result<Questions> {
     let DeploymentSource::Chart(chart) = &inputs.source else { return Ok(Questions::default()) };
     Ok(chart
         .fetch()
@@ -421,7 +421,7 @@ async fn find_by_name(
     task: &DeploymentTask,
     inputs: &mut Inputs,
     Online { executor, records, .. }: Online<'_>,
-) -> Result<(), Error> {
+) -> Result<()> {
     if !matches!(inputs.source, DeploymentSource::Name) {
         return Ok(());
     }

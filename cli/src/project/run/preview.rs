@@ -25,7 +25,7 @@ use crate::{
         run::Method,
     },
     deployment::session::Mode,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{Format, json},
     project::decide::{
@@ -56,7 +56,7 @@ pub(super) struct Previewer<'a> {
 impl<'a> Previewer<'a> {
     /// Gives each row its preview. If the command only shows the previews, as JSON, their events
     /// are printed.
-    pub(super) async fn preview_all(&self) -> Result<(), Error> {
+    pub(super) async fn preview_all(&self) -> Result<()> {
         let &ProjectCommand { flags, screen, stop, .. } = self.command;
         let written: Vec<_> = self.tasks.iter().map(|_| SetOnce::<Written>::new()).collect();
 
@@ -106,7 +106,7 @@ impl<'a> Previewer<'a> {
         &self,
         active: &ActiveTask<'a>,
         written: &[SetOnce<Written>],
-    ) -> Result<Option<RecordedRun>, Error> {
+    ) -> Result<Option<RecordedRun>> {
         let Some(mut plan) = self.plan_for_preview(active).await? else { return Ok(None) };
 
         let mut sources = by_cluster(&plan);
@@ -149,7 +149,7 @@ impl<'a> Previewer<'a> {
         Ok(Some(RecordedRun { steps: plan.steps, events }))
     }
 
-    async fn plan_for_preview(&self, active: &ActiveTask<'a>) -> Result<Option<Plan>, Error> {
+    async fn plan_for_preview(&self, active: &ActiveTask<'a>) -> Result<Option<Plan>> {
         let Some(plan) = active.latest_plan() else { return Ok(None) };
 
         // A rollout goes on without a cluster that is down, whereas one dry run on all clusters
@@ -168,7 +168,7 @@ impl<'a> Previewer<'a> {
 
     /// Corrects what the previews say of left-overs whose fate depends on other deployments, and
     /// ends each row as its preview does.
-    async fn foresee_removals(&self) -> Result<(), Error> {
+    async fn foresee_removals(&self) -> Result<()> {
         let mut previews: Vec<_> =
             self.tasks.iter().map(|active| active.row().preview.take()).collect();
         self.foresee_moves(&mut previews);

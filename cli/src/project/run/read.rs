@@ -8,7 +8,7 @@ use super::{command::ProjectCommand, task::DeploymentTask};
 use crate::{
     args,
     deployment::subcommand::Subcommand,
-    error::Error,
+    error::{Error, Result},
     input::{
         deployment_source::{DeploymentSource, FromHelm},
         error::ReadError,
@@ -30,7 +30,7 @@ impl ProjectCommand<'_> {
     pub(super) async fn read_tasks(
         &self,
         files: &mut ProjectFiles<'_>,
-    ) -> Result<Vec<DeploymentTask>, Error> {
+    ) -> Result<Vec<DeploymentTask>> {
         let project = self.project;
         let input = &self.subcommand.flags.input;
         let chosen = project.choose(&input.selection(), &self.clusters)?;

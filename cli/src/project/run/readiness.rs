@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::active::ActiveTask;
 use crate::{
     client::records,
-    error::{Error, Exit},
+    error::{Exit, Result},
     interrupt::interruptible,
     view::{
         names::{Label, some_of, target_name},
@@ -66,7 +66,7 @@ pub(super) async fn await_ready(active: &ActiveTask<'_>) -> bool {
     false
 }
 
-async fn look_until_ready(active: &ActiveTask<'_>) -> Result<Look, Error> {
+async fn look_until_ready(active: &ActiveTask<'_>) -> Result<Look> {
     let task = active.task;
     let timeout = task.options().step_timeout.and_then(|timeout| timeout.try_into().ok());
     let deadline = Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT);

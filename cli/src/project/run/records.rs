@@ -6,7 +6,7 @@ use tokio::sync::OnceCell;
 
 use super::{command::ProjectCommand, task};
 use crate::{
-    error::Error,
+    error::Result,
     project::decide::{
         ownership::{Counterpart, Likeness, Ownership},
         records::Records,
@@ -23,7 +23,7 @@ pub(super) struct ProjectRecords<'a> {
 }
 
 impl<'a> ProjectRecords<'a> {
-    pub(super) async fn read(command: &'a ProjectCommand<'a>) -> Result<Self, Error> {
+    pub(super) async fn read(command: &'a ProjectCommand<'a>) -> Result<Self> {
         let ProjectCommand { project, clusters, executor, .. } = command;
         let before = task::read_records(project, clusters, executor).await?;
 
@@ -43,7 +43,7 @@ impl<'a> ProjectRecords<'a> {
 
     /// Returns the records as they were when the first caller asked. Call this only after the last
     /// deployment has ended.
-    pub(super) async fn after_deploying(&self) -> Result<&Records, Error> {
+    pub(super) async fn after_deploying(&self) -> Result<&Records> {
         let ProjectCommand { project, clusters, executor, .. } = self.command;
         self.after.get_or_try_init(|| task::read_records(project, clusters, executor)).await
     }

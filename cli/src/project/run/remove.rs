@@ -14,7 +14,7 @@ use super::{
 use crate::{
     client::{plan::Plan, run::Method},
     deployment::origin::Origin,
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     project::decide::{
         declarations::ClusterObject,
         ownership::Departure,
@@ -65,7 +65,7 @@ async fn prune<'a>(
     deployer: &Deployer<'a>,
     active: &ActiveTask<'a>,
     removal: &Removal,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     if let Some(terminal) = deployer.terminal {
         approval::confirm_deletions(active, terminal, removal).await?;
     }
@@ -141,7 +141,7 @@ async fn undeploy<'a>(
 /// Reports whether a deployment that has left the file no longer has a record. A deployment
 /// whose `namespace` has changed may have the same objects as before, and its new run has then
 /// taken the old record over.
-async fn has_been_replaced(active: &ActiveTask<'_>) -> Result<bool, Error> {
+async fn has_been_replaced(active: &ActiveTask<'_>) -> Result<bool> {
     let task = active.task;
     if task.at.is_some() || active.command.subcommand.operation() == v1::Operation::Undeploy {
         return Ok(false);
@@ -161,7 +161,7 @@ async fn has_been_replaced(active: &ActiveTask<'_>) -> Result<bool, Error> {
 
 /// Takes this environment out of the records of a deployment that it shares, so that the last
 /// environment can undeploy it. Only a run changes the labels of a record.
-async fn leave_to_other_environments(active: &ActiveTask<'_>) -> Result<(), Error> {
+async fn leave_to_other_environments(active: &ActiveTask<'_>) -> Result<()> {
     let task = active.task;
     for (cluster, departure) in &task.departures {
         let Departure::Leave(labels) = departure else { continue };

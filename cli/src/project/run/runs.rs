@@ -15,7 +15,7 @@ use crate::{
         session::{Session, check_hold},
         subcommand::Subcommand,
     },
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     view::project::RecordedRun,
 };
 
@@ -27,7 +27,7 @@ pub(super) async fn execute(
     mut origin: Origin<'_>,
     plan: Plan,
     preview: Option<&RecordedRun>,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let seen = preview.map(RecordedRun::run).unwrap_or_default();
     let plan = if preview.is_some() { origin.plan_again().await? } else { plan };
     // The deployments before this one may have changed objects for which its preview has no
@@ -62,7 +62,7 @@ pub(super) async fn follow_up(
     session: &Session<'_>,
     run_id: String,
     action: Action,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let steps = active.latest_plan().unwrap_or_default().steps;
     let ran = session.follow_up(v1::FollowUp { run_id, action: Some(action) }, &steps).await;
     let recorded = RecordedRun { steps, events: ran.events };
@@ -105,7 +105,7 @@ pub(super) async fn current_revisions(
     active: &ActiveTask<'_>,
     clusters: &[String],
     prune: v1::Prune,
-) -> Result<(StoredPlan, v1::PlanHeader), Error> {
+) -> Result<(StoredPlan, v1::PlanHeader)> {
     let task = active.task;
     let records = active.records.after_deploying().await?;
 

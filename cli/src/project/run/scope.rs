@@ -8,7 +8,7 @@ use super::{command::ProjectCommand, task::DeploymentTask};
 use crate::{
     args,
     deployment::{session::Mode, subcommand::Subcommand},
-    error::{Error, Exit},
+    error::{Error, Exit, Result},
     project::decide::{
         ownership::{Departure, Holder, Ownership, Removed},
         records::Records,
@@ -25,7 +25,7 @@ impl ProjectCommand<'_> {
         ownership: &Ownership<'_>,
         mode: &Mode,
         outcome: &mut Outcome,
-    ) -> Result<Vec<Removed>, Error> {
+    ) -> Result<Vec<Removed>> {
         let Subcommand { flags, apply, .. } = self.subcommand;
         for task in tasks.iter_mut() {
             if self.undeploys() {
@@ -50,11 +50,7 @@ impl ProjectCommand<'_> {
     }
 
     /// Returns the deployments that have left the file; none for a part of the project.
-    fn removed(
-        &self,
-        ownership: &Ownership<'_>,
-        outcome: &mut Outcome,
-    ) -> Result<Vec<Removed>, Error> {
+    fn removed(&self, ownership: &Ownership<'_>, outcome: &mut Outcome) -> Result<Vec<Removed>> {
         let flags = &self.subcommand.flags;
         if !flags.input.selection().is_whole() {
             return Ok(Vec::new());

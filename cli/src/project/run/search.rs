@@ -8,7 +8,7 @@ use crate::{
         plan::{self, Plan},
         run::Method,
     },
-    error::Error,
+    error::{Error, Result},
     project::decide::{declarations::ClusterObject, removal::Found},
     view::{
         project::{Ending, RecordedRun},
@@ -59,7 +59,7 @@ pub(super) async fn search(active: &ActiveTask<'_>) -> Option<Vec<Found>> {
     searched.map_err(|error| fail_removal(active, error)).ok()
 }
 
-async fn search_before_the_run(active: &ActiveTask<'_>) -> Result<Vec<Found>, Error> {
+async fn search_before_the_run(active: &ActiveTask<'_>) -> Result<Vec<Found>> {
     let plan = active.latest_plan().unwrap_or_default();
     if active.is_new() || !plan.deletes() {
         return Ok(Vec::new());
@@ -67,7 +67,7 @@ async fn search_before_the_run(active: &ActiveTask<'_>) -> Result<Vec<Found>, Er
     compare(active, &plan).await
 }
 
-async fn search_all_objects(active: &ActiveTask<'_>) -> Result<Vec<Found>, Error> {
+async fn search_all_objects(active: &ActiveTask<'_>) -> Result<Vec<Found>> {
     let request = active
         .plans
         .borrow()
@@ -104,10 +104,7 @@ async fn search_all_objects(active: &ActiveTask<'_>) -> Result<Vec<Found>, Error
 }
 
 /// Returns the left-overs of a plan, and why there may be more.
-async fn search_with(
-    active: &ActiveTask<'_>,
-    plan: &Plan,
-) -> Result<(Vec<Found>, Option<String>), Error> {
+async fn search_with(active: &ActiveTask<'_>, plan: &Plan) -> Result<(Vec<Found>, Option<String>)> {
     let session = active.session();
     let events = session.preview(plan, Method::Compare).await?;
 
@@ -115,7 +112,7 @@ async fn search_with(
     Ok((found_in(&run), run.search_gap().map(str::to_owned)))
 }
 
-async fn search_after_the_run(active: &ActiveTask<'_>) -> Result<Vec<Found>, Error> {
+async fn search_after_the_run(active: &ActiveTask<'_>) -> Result<Vec<Found>> {
     if !active.plans.borrow().prunes_later {
         return Ok(Vec::new());
     }
@@ -135,7 +132,7 @@ async fn search_after_the_run(active: &ActiveTask<'_>) -> Result<Vec<Found>, Err
     compare(active, &plan).await
 }
 
-async fn compare(active: &ActiveTask<'_>, plan: &Plan) -> Result<Vec<Found>, Error> {
+async fn compare(active: &ActiveTask<'_>, plan: &Plan) -> Result<Vec<Found>> {
     let (found, gap) = search_with(active, plan).await?;
     let Some(why) = gap else { return Ok(found) };
 

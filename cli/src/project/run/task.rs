@@ -10,7 +10,7 @@ use crate::{
     args::Input,
     client::{connect::Executor, records},
     deployment::{Inputs, given},
-    error::Error,
+    error::{Error, Result},
     input::error::ReadError,
     output::{self, Screen, Tag},
     project::{
@@ -81,7 +81,7 @@ impl Tasks<'_> {
             &mut ProjectFiles<'f>,
         ) -> Result<Described, ReadError>,
         configure: impl Fn(&Declared, &mut Described, &mut PlanRequest),
-    ) -> Result<Vec<DeploymentTask>, Error> {
+    ) -> Result<Vec<DeploymentTask>> {
         let width =
             chosen.iter().map(|selected| selected.declared.name.len()).max().unwrap_or_default();
         let mut tasks = Vec::new();
@@ -191,7 +191,7 @@ pub(crate) async fn clusters(
     project: &Project,
     named: &[String],
     executor: &Executor,
-) -> Result<Vec<String>, Error> {
+) -> Result<Vec<String>> {
     if named.is_empty() {
         return given::contexts_of(project.fleet(), executor).await;
     }
@@ -204,7 +204,7 @@ pub(crate) async fn read_records(
     project: &Project,
     clusters: &[String],
     executor: &Executor,
-) -> Result<Records, Error> {
+) -> Result<Records> {
     let mut records = Records::default();
     records.add(list_in_namespace(executor, clusters.to_vec(), "").await?);
 
@@ -232,7 +232,7 @@ async fn list_in_namespace(
     executor: &Executor,
     clusters: Vec<String>,
     namespace: &str,
-) -> Result<Vec<ListDeploymentsResponse>, Error> {
+) -> Result<Vec<ListDeploymentsResponse>> {
     let filter =
         DeploymentFilter { clusters, namespace: namespace.to_owned(), ..Default::default() };
     records::list(executor, filter).await
