@@ -476,7 +476,7 @@ async fn read_before(task: &ObjectTask<'_>) -> Result<[Option<Bytes>; 2], Verdic
 }
 
 /// Returns the verdict on reverting anything on a cluster whose lock the run has lost. It may be
-/// down, so nothing is sent. If the result `is_in_doubt`, an earlier attempt or owner may have
+/// down, so nothing is sent. If the result `is_indeterminate`, an earlier attempt or owner may have
 /// reverted the object.
 fn without_lock(cluster: &Cluster, is_indeterminate: bool) -> Option<Verdict> {
     if cluster.may_be_written() {

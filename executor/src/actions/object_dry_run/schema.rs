@@ -54,7 +54,7 @@ pub(in crate::actions) struct CrdSchemas {
 /// The CRD that an object's kind will have.
 struct Crd<'a> {
     id: CrdId,
-    /// Who brings it, such as `component issuers`.
+    /// Who brings it, such as `object issuers`.
     owner: String,
     manifest: &'a [u8],
 }

@@ -43,7 +43,7 @@ impl ClusterStateCollector {
     }
 
     /// Takes the results of a step, sorted by their clusters. Without a result, it is unknown
-    /// whether it was carried out if it `is_in_doubt` there.
+    /// whether it was carried out if it `is_indeterminate` there.
     pub(super) fn step_ended(
         &mut self,
         plan: &Plan,
