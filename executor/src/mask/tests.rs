@@ -501,6 +501,7 @@ fn numbers_are_masked_as_go_prints_them() {
         ("0.0000001234", "1.234e-7"),
         ("18446744073709551615", "1.8446744073709552e+19"),
         ("18446744073709551615", "18446744073709552000"),
+        ("18446744073709551615", "18446744073709551616"),
     ] {
         let pin: Value = serde_json::from_str(number).unwrap();
         let manifest = json!({"kind": "Secret", "stringData": {"pin": pin}});
