@@ -117,7 +117,7 @@ pub(super) async fn page(viewer: &Viewer, live: Live<'_>) -> Result<Page, Proble
         clusters: places.map(|(name, record)| ClusterRow {
             name,
             record,
-            images: some_of(&images_of(record), NAMED),
+            images: some_of(images_of(record), NAMED),
             time: Moment::of(record.time),
             health: healths.next().expect("each row has a status"),
         }),

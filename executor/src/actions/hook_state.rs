@@ -102,7 +102,7 @@ impl HookState {
 
         for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
             let temporary = self.clusters[*at].temporary.get_mut();
-            temporary.push((done.object.clone().into(), EndOf::of(done)));
+            temporary.push((done.object.clone(), EndOf::of(done)));
         }
     }
 

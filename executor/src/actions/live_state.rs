@@ -195,7 +195,7 @@ impl<'a> LiveStateReader<'a> {
             }
         }
 
-        Ok(object::read_whole(cluster, &subject, &resource, self.deadline).await?)
+        object::read_whole(cluster, &subject, &resource, self.deadline).await
     }
 }
 

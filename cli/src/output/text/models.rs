@@ -45,10 +45,7 @@ pub(crate) fn models(entries: &[ListModelsResponse], by_version: bool) -> String
 
         [
             replace_empty(&row[0].model, "(all others)"),
-            some_of(
-                &row.iter().map(|entry| replace_empty(&entry.version, "any")).collect::<Vec<_>>(),
-                1,
-            ),
+            some_of(row.iter().map(|entry| replace_empty(&entry.version, "any")), 1),
             if by_version || kinds.is_empty() {
                 replace_empty(&some_of(&kinds, IN_CELL), "all")
             } else {

@@ -105,10 +105,7 @@ impl HookRun<'_> {
         if let Some((_, earlier)) =
             cx.earlier.hooks_done.iter().find(|(on, done)| *on == at && done.run == run)
         {
-            return Ok(Ok(UnitSuccess::new(
-                v1::Change::Created,
-                Some(earlier.object.clone().into()),
-            )));
+            return Ok(Ok(UnitSuccess::new(v1::Change::Created, Some(earlier.object.clone()))));
         }
         let stands_in = self.order.is_some()
             && self.event.phase() == Phase::Pre
@@ -356,7 +353,7 @@ impl HookRun<'_> {
                 let ended = HookDone {
                     cluster: at.0.into(),
                     run,
-                    object: id.clone().into(),
+                    object: id.clone(),
                     is_temporary,
                     lasts_for_the_run,
                 };

@@ -45,7 +45,7 @@ impl HookSummary {
         let mut result = v1::TargetResult {
             step_id: id,
             target: Some(named(plan, Target::Cluster(cluster))),
-            object: Some(object.into()),
+            object: Some(object),
             hook: Some(v1::HookResult { event: event.name().into(), because: String::new() }),
             ..Default::default()
         };
