@@ -29,10 +29,11 @@ use switchyard_proto::{ASSUME_READY, references};
 
 use self::rules::Rule;
 pub(crate) use self::{
-    builtin::{Idle, expires, has_ended, idleness, pod_counts},
+    builtin::{Idle, expires, idleness, pod_counts},
     fresh::{AwaitedWrite, SinceWrite, time_to_recover},
     hints::Hints,
     rules::HealthRules,
+    status::has_ended,
     stopped::Stop,
 };
 use crate::plan::kind::group;

@@ -7,7 +7,7 @@ use super::{
     cause::PodProblem,
     containers::Container,
     pods::{Culprit, PodRole},
-    status::{condition, describe, is_behind, is_true, list, text, true_condition},
+    status::{condition, describe, is_behind, is_job, is_true, list, text, true_condition},
 };
 use crate::plan::kind::group;
 
@@ -30,16 +30,6 @@ pub(super) fn judge(object: &Value, generation: i64) -> ReadinessState {
         // The other kinds work once they are stored.
         _ => by_condition(object, "Ready", generation).unwrap_or(ReadinessState::Ready),
     }
-}
-
-pub(super) fn is_job(object: &Value) -> bool {
-    object["apiVersion"] == "batch/v1" && object["kind"] == "Job"
-}
-
-/// Reports whether the object is a Job that has ended. A Job's result stands even if the Job is
-/// deleted. A Pod's result does not: its containers may have ended because of the deletion.
-pub(crate) fn has_ended(object: &Value) -> bool {
-    is_job(object) && (is_true(object, "Complete") || is_true(object, "Failed"))
 }
 
 /// Reports whether Kubernetes deletes the object after it has ended.

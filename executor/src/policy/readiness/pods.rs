@@ -7,9 +7,8 @@ use itertools::Itertools as _;
 use serde_json::Value;
 
 use super::{
-    builtin::{has_ended, is_job},
     containers::{Container, ContainerState},
-    status::{self, condition, is_deleted, is_true, list, text, time},
+    status::{self, condition, has_ended, is_deleted, is_job, is_true, list, text, time},
 };
 
 /// The pods of one workload. A Pod is its own workload.

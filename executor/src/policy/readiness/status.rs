@@ -22,6 +22,16 @@ pub(super) fn generation(object: &Value) -> i64 {
     object["metadata"]["generation"].as_i64().unwrap_or_default()
 }
 
+pub(super) fn is_job(object: &Value) -> bool {
+    object["apiVersion"] == "batch/v1" && object["kind"] == "Job"
+}
+
+/// Reports whether the object is a Job that has ended. A Job's result stands even if the Job is
+/// deleted. A Pod's result does not: its containers may have ended because of the deletion.
+pub(crate) fn has_ended(object: &Value) -> bool {
+    is_job(object) && (is_true(object, "Complete") || is_true(object, "Failed"))
+}
+
 pub(super) fn is_deleted(object: &Value) -> bool {
     object["metadata"]["deletionTimestamp"].is_string()
 }
