@@ -35,7 +35,7 @@ pub(super) async fn delete(task: &ObjectTask<'_>, uids: &FirstSeenUids) -> Attem
         first_seen.get_or_init(|| uid.clone());
     }
     // Later attempts read the object, since an earlier one may have changed it.
-    let listed = task.inventory.seen_before(task.unit()).filter(|_| order.attempt == 1);
+    let listed = if order.attempt == 1 { task.inventory.seen_before(task.unit()) } else { None };
     let listed = listed.and_then(|seen| seen.labelled.as_ref()).map(|labelled| &labelled.metadata);
     let listed = listed.filter(|metadata| first_seen.get().is_none_or(|uid| *uid == metadata.uid));
     let outcome = remove_in_turn(task, &first_seen, listed, order.response_deadline).await;

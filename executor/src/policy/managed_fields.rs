@@ -148,9 +148,12 @@ impl<'a> ManagedFieldsEntry<'a> {
 
     /// Returns an owned copy of the entry, without its fields.
     pub(crate) fn to_header(self) -> ManagedFields {
-        let [manager, operation, subresource, time] =
-            [self.manager, self.operation, self.subresource, self.time].map(String::from);
-        ManagedFields { manager, operation, subresource, time }
+        ManagedFields {
+            manager: self.manager.into(),
+            operation: self.operation.into(),
+            subresource: self.subresource.into(),
+            time: self.time.into(),
+        }
     }
 
     pub(crate) fn has_known_format(self) -> bool {

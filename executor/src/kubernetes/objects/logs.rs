@@ -103,7 +103,8 @@ pub(super) async fn read(
     query: &str,
     deadline: Instant,
 ) -> Result<String, Unread> {
-    let [namespace, name] = ["namespace", "name"].map(|field| metadata_field(pod, field));
+    let namespace = metadata_field(pod, "namespace");
+    let name = metadata_field(pod, "name");
     let subject = Subject::new(&cluster.name, "v1", "Pod", namespace, name);
     let resource = Resource::namespaced("pods");
     let container = encode(container);
