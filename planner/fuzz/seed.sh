@@ -4,10 +4,13 @@ set -euo pipefail
 cd "$(dirname "$0")"
 cp ../../Cargo.lock .
 designs=../tests/designs
-mkdir -p corpus/{json,references,archives}
+mkdir -p corpus/{json,block_yaml,references,archives}
 
 cp "$designs"/*.json corpus/json
 printf '%s' '{"a":[-1.5e+3,true,null,"\ud83d\ude00\n"],"b":{}}' >corpus/json/values
+cp "$designs"/*.yaml corpus/block_yaml
+printf 'a: |\n  b\nc:\n- - "d"\n  - e: {}\r\n# f\n' >corpus/block_yaml/styles
+printf 'a: b\n  c\nd: "e\\n\\\n  f\n\n  g"\nh: >-\n  i\n  j\n' >corpus/block_yaml/lines
 cp "$designs"/* corpus/references
 printf '%s' '$(#ref.components.0.displayName)' >corpus/references/path
 printf '%s' 'x $(#ref.vars.[a.b]) $(#use y)' >corpus/references/brackets

@@ -5,6 +5,7 @@
 //! every value. Line and column are computed only for reported problems. Reading is iterative and
 //! bounded by [`Limits`], so that a hostile document costs little.
 
+mod block;
 mod build;
 mod cause;
 mod dialect;
@@ -84,12 +85,17 @@ pub(crate) fn read_within<'t>(
             None,
         );
     }
+
+    let taken = budget.taken();
     if !text.looks_like_json() {
+        if let Some(node) = block::read(text, limits, budget) {
+            return (Some(node), Vec::new(), None);
+        }
+        budget.back_to(taken);
+
         let (node, problems) = yaml::read(text, yaml::Dialect::Design, limits, budget);
         return (node, problems, None);
     }
-
-    let taken = budget.taken();
     match json::read(text, limits, budget) {
         (None, problems)
             if problems.iter().all(|problem| {
