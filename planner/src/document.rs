@@ -96,6 +96,7 @@ pub(crate) fn read_within<'t>(
         let (node, problems) = yaml::read(text, yaml::Dialect::Design, limits, budget);
         return (node, problems, None);
     }
+
     match json::read(text, limits, budget) {
         (None, problems)
             if problems.iter().all(|problem| {

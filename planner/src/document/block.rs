@@ -34,7 +34,7 @@ pub(super) fn read<'t>(text: Text<'t>, limits: &Limits, budget: &Budget) -> Opti
         root: None,
     };
     reader.document().ok()?;
-    reader.root.filter(|_| reader.builder.problems.is_empty())
+    if reader.builder.problems.is_empty() { reader.root } else { None }
 }
 
 /// The text contains something unsupported, or a mistake.
@@ -432,11 +432,14 @@ impl<'t> BlockYamlReader<'t, '_> {
     fn plain_lines(&mut self, text: &mut Cow<'t, str>) -> Result<()> {
         loop {
             let end = self.pos;
-            let Some(empty) = self.continuation(1).filter(|_| self.peek() != Some(b'#')) else {
+            let Some(empty_lines) = self.continuation(1) else { return Ok(()) };
+            // A comment ends the value.
+            if self.peek() == Some(b'#') {
                 self.pos = end;
                 return Ok(());
-            };
-            fold(text.to_mut(), empty);
+            }
+
+            fold(text.to_mut(), empty_lines);
             text.to_mut().push_str(self.plain_line()?);
         }
     }
