@@ -109,16 +109,21 @@ impl Places<'_> {
 }
 
 /// Returns a table of the bytes from the space upwards, without these.
-pub(crate) const fn printable_except(mut others: &[u8]) -> [bool; 256] {
+pub(crate) const fn printable_except(others: &[u8]) -> [bool; 256] {
     let mut table = [true; 256];
     let mut byte = 0;
     while byte < 0x20 {
         table[byte] = false;
         byte += 1;
     }
-    while let [other, rest @ ..] = others {
-        table[*other as usize] = false;
-        others = rest;
+    without(table, others)
+}
+
+/// Removes bytes from a table of bytes.
+pub(crate) const fn without(mut table: [bool; 256], mut bytes: &[u8]) -> [bool; 256] {
+    while let [byte, rest @ ..] = bytes {
+        table[*byte as usize] = false;
+        bytes = rest;
     }
     table
 }

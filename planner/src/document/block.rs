@@ -17,7 +17,7 @@ use super::{
 use crate::{
     budget::Budget,
     problem::Problem,
-    text::{At, Text, printable_except},
+    text::{At, Text, printable_except, without},
 };
 
 /// Reads a document in plain block style. Returns `None` if it contains anything else.
@@ -519,21 +519,10 @@ fn is_blank(byte: Option<u8>) -> bool {
 const TEXT: [bool; 256] = printable_except(&[0x7f, 0xc2, 0xef]);
 
 /// Bytes of a line that do not end a plain scalar.
-const PLAIN: [bool; 256] = {
-    let mut plain = TEXT;
-    plain[b':' as usize] = false;
-    plain[b'#' as usize] = false;
-    plain
-};
+const PLAIN: [bool; 256] = without(TEXT, b":#");
 
 /// Bytes of a line that need no special handling between quotes.
-const QUOTED: [bool; 256] = {
-    let mut quoted = TEXT;
-    quoted[b'"' as usize] = false;
-    quoted[b'\'' as usize] = false;
-    quoted[b'\\' as usize] = false;
-    quoted
-};
+const QUOTED: [bool; 256] = without(TEXT, b"\"'\\");
 
 /// Bytes of a line of a block scalar.
 const TEXT_OR_TAB: [bool; 256] = {
