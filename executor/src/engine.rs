@@ -49,6 +49,7 @@ use std::sync::Arc;
 
 pub(crate) use self::{
     error::{Error, record_refusal},
+    start::CallerState,
     state::{Config, Engine},
 };
 

@@ -16,7 +16,7 @@ use super::{
     permissions::request_key,
     preflight::Preflight,
     runs::RunFollower,
-    start::start,
+    start::{CallerState, start},
     state::Engine,
 };
 use crate::telemetry::attributes;
@@ -38,7 +38,7 @@ struct RequestFingerprint {
 
 impl Engine {
     /// Starts the run of a plan, or joins the one that was started with the same request id.
-    /// `is_gone` reports whether the caller has stopped waiting. A refusal is logged and counted.
+    /// A refusal is logged and counted.
     ///
     /// A start with a request id or a store is completed even if this future is dropped. Its locks
     /// on the clusters are then released before the next start with this id, so that a repeated
@@ -47,7 +47,7 @@ impl Engine {
         &self,
         accepted: Accepted,
         preflight: Preflight,
-        is_gone: impl Fn() -> bool + Send + 'static,
+        caller_state: impl Fn() -> CallerState + Send + 'static,
     ) -> Result<RunFollower, Error> {
         let request = RequestFingerprint::of(&accepted, &preflight);
         let history = preflight.history_for(&accepted.plan);
@@ -61,7 +61,7 @@ impl Engine {
                 .await
                 .map_err(|error| request.refuse(error))?;
         }
-        let starting = Box::pin(start(accepted, preflight, is_gone));
+        let starting = Box::pin(start(accepted, preflight, caller_state));
         if request.id.is_empty() {
             return if history.is_some() { self.complete(starting).await } else { starting.await };
         }

@@ -71,15 +71,23 @@ pub(super) struct Resumed {
     pub(super) cancel: Option<String>,
 }
 
-/// Starts a new run. `is_gone` reports whether its caller has stopped waiting. A refusal is logged
-/// and counted.
+/// What the caller did while its run was being started.
+pub(crate) enum CallerState {
+    Waiting,
+    /// It stopped waiting.
+    Gone,
+    /// It cancelled the run, for this reason.
+    Cancelled(String),
+}
+
+/// Starts a new run. A refusal is logged and counted.
 pub(super) async fn start(
     accepted: Accepted,
     preflight: Preflight,
-    is_gone: impl Fn() -> bool,
+    caller_state: impl Fn() -> CallerState,
 ) -> Result<RunFollower, Error> {
     let mut start = StartingRun::new(accepted, preflight);
-    let started = start.new_run(is_gone).await;
+    let started = start.new_run(caller_state).await;
     if let Err(error) = &started {
         // The caller goes on to join the run that has taken its request id.
         if !matches!(error, Error::RequestTaken) {
@@ -140,7 +148,10 @@ impl StartingRun {
         }
     }
 
-    async fn new_run(&mut self, is_gone: impl Fn() -> bool) -> Result<RunFollower, Error> {
+    async fn new_run(
+        &mut self,
+        caller_state: impl Fn() -> CallerState,
+    ) -> Result<RunFollower, Error> {
         let history = self.preflight.history_for(&self.accepted.plan);
         if self.accepted.plan.options.revertible && history.is_none() {
             let what = "a run can only be reverted from a store; start the executor with --store";
@@ -155,7 +166,9 @@ impl StartingRun {
             fleet::refuse_forgotten(&self.accepted.plan, &checked.sites)?;
         }
         let (checkpoints, earlier) = Box::pin(self.first_checkpoints(&checked)).await?;
-        if is_gone() && !self.accepted.plan.continues_without_client() {
+        if matches!(caller_state(), CallerState::Gone)
+            && !self.accepted.plan.continues_without_client()
+        {
             return Err(Error::CallerGone);
         }
         let direct = self.hold_to_expectations(context).await?;
@@ -172,6 +185,10 @@ impl StartingRun {
             ),
             None => None,
         };
+        // A cancel that reached the run only after its start would race with the first writes.
+        if let CallerState::Cancelled(reason) = caller_state() {
+            run.cancel(v1::CancelledBy::Caller, &reason).await;
+        }
         let follower = RunFollower::of(run.clone());
         self.task(run, controls, claim, Arc::new(earlier)).spawn(checked, direct);
         Ok(follower)

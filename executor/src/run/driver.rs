@@ -109,10 +109,9 @@ pub(crate) async fn run<F: Actions>(
         if account.plan.undeploys() { actions.clone().own_rights().await } else { Arc::default() };
     let mut driver = Driver::new(actions, limits, account, controls, &own_rights);
 
-    // A cancel that arrived while the run had no owner must take effect before any write.
-    while driver.account.earlier.is_resumed
-        && let Ok(control) = driver.controls.try_recv()
-    {
+    // A cancel that arrived before the run began, or while it had no owner, must take effect before
+    // any write.
+    while let Ok(control) = driver.controls.try_recv() {
         driver.control(control);
     }
 

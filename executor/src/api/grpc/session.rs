@@ -4,8 +4,9 @@
 
 mod follow;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use futures::StreamExt as _;
 use switchyard_proto::{
     Kept,
     v1::{ExecuteRequest, ExecuteResponse, Operation},
@@ -21,15 +22,15 @@ use tokio::{sync::mpsc, time::Instant};
 use tonic::Status;
 use tracing::{Instrument, Span};
 
-use self::follow::follow;
 pub(crate) use self::follow::hand_on;
+use self::follow::{follow, note_early_cancel};
 use super::{
     incoming::{Incoming, Requests},
     refuse,
 };
 use crate::{
     engine::{
-        self, Engine, callers,
+        self, CallerState, Engine, callers,
         intake::{self, Accepted, Outlook},
         preflight::Preflight,
     },
@@ -116,6 +117,8 @@ impl ExecuteSession {
         } = self;
         let clusters = received.as_ref().map(|accepted| named_clusters(&accepted.plan));
         let clusters = clusters.unwrap_or_default();
+        let mut requests = requests.peekable();
+        let early_cancel = Arc::new(OnceLock::<String>::new());
         let started = async {
             let received = received.and_then(if compares { comparison } else { without_stages });
             let accepted =
@@ -125,13 +128,17 @@ impl ExecuteSession {
                 credential.check(caller).await?;
             }
             let responses = responses.clone();
-            engine
-                .start(accepted, preflight, move || responses.is_closed())
-                .await
-                .map_err(Status::from)
+            let early_cancel = early_cancel.clone();
+            let caller_state = move || match early_cancel.get() {
+                Some(reason) => CallerState::Cancelled(reason.clone()),
+                None if responses.is_closed() => CallerState::Gone,
+                None => CallerState::Waiting,
+            };
+            engine.start(accepted, preflight, caller_state).await.map_err(Status::from)
         };
         let started = tokio::select! {
             started = started => started,
+            never = note_early_cancel(&mut requests, &early_cancel) => match never {},
             () = responses.closed() => {
                 tracing::info!(
                     "{} before the run began; nothing was started",
@@ -142,7 +149,7 @@ impl ExecuteSession {
         };
         let ended = match started {
             Ok(caller) => {
-                let stream = (requests, waiting);
+                let stream = (requests.boxed(), waiting);
                 let followed =
                     follow(caller, stream, &responses, deadline, &engine, &clusters).await;
                 followed.inspect_err(|status| {

@@ -14,7 +14,7 @@ use super::{soak, task::RolloutWork, verified};
 use crate::{
     engine::{
         error::Error, feed::Feed, permissions::request_key, permits::CancelPermit,
-        preflight::Preflight, runs::RunFollower,
+        preflight::Preflight, runs::RunFollower, start::CallerState,
     },
     plan::{self, ExpectedTokens, Plan},
     policy::resume::inherited,
@@ -107,7 +107,7 @@ async fn start(work: &RolloutWork<'_>) -> Result<RunFollower, Error> {
     accepted.earlier_clusters = vec![work.target.info()];
     let mut preflight = Preflight::new(engine.clone(), uuid::Uuid::new_v4().to_string(), caller);
     preflight.child = Some(work.child(inheritance(work).await?));
-    engine.start(accepted, preflight, || false).await
+    engine.start(accepted, preflight, || CallerState::Waiting).await
 }
 
 /// Returns the states in which a dry run has found the plan's objects.

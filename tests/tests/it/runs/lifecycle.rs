@@ -142,6 +142,28 @@ async fn a_cancel_stops_what_was_not_begun() {
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Caller);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_cancel_before_the_run_starts_prevents_every_write() {
+    let testbed = Testbed::in_memory().await;
+    let gate = Gate::shut();
+    testbed.east.add(Rule::any("/leases", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east"], 2);
+    let mut execution =
+        testbed.client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
+
+    eventually("the run to ask for its lock", async || !testbed.east.about_locks().is_empty())
+        .await;
+    execution.cancel("changed my mind").await;
+    // Time is paused, so this ends only when the executor has nothing more to read.
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    gate.open();
+    let outcome = within(execution.finish()).await.unwrap();
+
+    assert_eq!(outcome.verdict(), Verdict::Cancelled);
+    assert_eq!(outcome.summary.cancel_reason, "changed my mind");
+    assert_eq!(testbed.east.count(Seen::is_write), 0);
+}
+
 /// Covers ListRuns, WatchRun from any event on, CancelRun, and unknown runs.
 #[tokio::test(start_paused = true)]
 async fn runs_can_be_listed_read_again_and_cancelled_by_id() {

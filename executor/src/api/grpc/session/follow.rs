@@ -1,15 +1,19 @@
 //! Streams the events of a run to its client, and passes the client's cancel on to the run.
 
 use std::{
+    convert::Infallible,
+    pin::Pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
-use futures::TryStreamExt as _;
-use switchyard_proto::v1::{CancelledBy, ExecuteRequest, PlanPartKind, execute_request::Part};
+use futures::{TryStreamExt as _, stream::Peekable};
+use switchyard_proto::v1::{
+    Cancel, CancelledBy, ExecuteRequest, PlanPartKind, execute_request::Part,
+};
 use switchyard_service::received::Received;
 use tokio::time::Instant;
 use tonic::Status;
@@ -146,6 +150,23 @@ pub(crate) async fn hand_on(
     }
 }
 
+/// Notes the reason of a cancel that arrives while the run is being started. The cancel stays in
+/// the stream, since the call may turn out to join an earlier run.
+pub(super) async fn note_early_cancel(
+    requests: &mut Peekable<Requests<ExecuteRequest>>,
+    reason: &OnceLock<String>,
+) -> Infallible {
+    let next = Pin::new(requests).peek().await;
+    if let Some(Ok(ExecuteRequest { part: Some(Part::Cancel(cancel)) })) = next {
+        reason.get_or_init(|| reason_of(cancel).to_owned());
+    }
+    std::future::pending().await
+}
+
+fn reason_of(cancel: &Cancel) -> &str {
+    if cancel.reason.is_empty() { "cancelled by the client" } else { &cancel.reason }
+}
+
 /// Passes cancels on to the run. Returns only if the client violates the protocol. If it stops
 /// sending, the run continues. A second plan is only noted, since its sender has to see what the
 /// first one has done.
@@ -164,13 +185,9 @@ async fn listen(
         match message.part {
             Some(Part::Cancel(cancel)) => {
                 cancelled = true;
-                let reason = if cancel.reason.is_empty() {
-                    "cancelled by the client".into()
-                } else {
-                    cancel.reason
-                };
+                let reason = reason_of(&cancel);
                 // The client must not believe that a run in another executor was stopped.
-                if let Err(error) = engine.cancel(&permit, &reason).await
+                if let Err(error) = engine.cancel(&permit, reason).await
                     && !engine.has_in_memory(&permit)
                 {
                     return error.into();
