@@ -393,6 +393,8 @@ pub(crate) struct LeftOverResults {
     pub(crate) inventories: BTreeMap<String, KindInventory>,
     /// The clusters on which objects of the design may have been missed.
     pub(crate) unproven: Vec<ClusterIx>,
+    /// The clusters on which a prune failed to list a kind that the design has had.
+    pub(crate) failed: Vec<ClusterIx>,
     /// The clusters on which the design is only deployed with another default namespace, if it is
     /// nowhere deployed with that of the run.
     pub(crate) elsewhere: Vec<ClusterIx>,

@@ -255,14 +255,14 @@ impl<'a> Pruner<'a> {
             dropped.objects.iter().filter(|object| self.is_of_a_namesake(at, object)).count()
         });
         let warnings = named().filter_map(|(name, dropped)| dropped.warning(name));
+        let clusters_where = |is_true: fn(&Dropped) -> bool| {
+            all.iter().filter(|(_, dropped)| is_true(dropped)).map(|(at, _)| *at).collect()
+        };
         LeftOverResults {
             found,
             is_done: true,
-            unproven: all
-                .iter()
-                .filter(|(_, dropped)| dropped.is_unproven)
-                .map(|(at, _)| *at)
-                .collect(),
+            unproven: clusters_where(|dropped| dropped.is_unproven),
+            failed: clusters_where(|dropped| dropped.has_failed),
             elsewhere,
             of_copies: of_copies.sum(),
             digest: None,

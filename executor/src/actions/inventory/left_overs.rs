@@ -85,6 +85,8 @@ pub(in crate::actions) struct Dropped {
     pub(in crate::actions) token: OnceCell<String>,
     /// Whether the design may have more objects, as far as the Lease and the lists can tell.
     pub(in crate::actions) is_unproven: bool,
+    /// Whether a prune failed to list a kind that the design has had.
+    pub(in crate::actions) has_failed: bool,
     /// The kinds that may have more, by cause.
     gaps: BTreeMap<UserMessage, Vec<String>>,
 }
@@ -359,6 +361,7 @@ impl LeftOverSearch<'_> {
                     kind.1
                 );
                 cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
+                dropped.has_failed = true;
             }
             dropped.listed(&kind.1, lists.kinds.contains_key(kind), &judged(kind, result));
         }

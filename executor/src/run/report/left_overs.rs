@@ -37,8 +37,8 @@ pub(crate) struct LeftOverSummary {
     /// them count in `left`.
     of_copies: usize,
     left_of_copies: usize,
-    /// Whether one should have been removed and was not, or an undeploy by name has not shown that
-    /// nothing is left.
+    /// Whether one should have been removed and was not, the search of a prune failed, or an
+    /// undeploy by name has not shown that nothing is left.
     has_failed: bool,
     /// The digest of a preview.
     pub(super) digest: Option<String>,
@@ -78,6 +78,11 @@ impl LeftOverSummary {
             for at in search.unproven {
                 self.not_undeployed(plan, &plan.clusters[at], ClusterEffect::Unknown);
             }
+        }
+        for at in search.failed {
+            self.has_failed = true;
+            let work_result = WorkResult { is_reached: false, effect: ClusterEffect::None };
+            self.add_work(&plan.clusters[at], work_result);
         }
         for at in search.elsewhere {
             self.not_undeployed(plan, &plan.clusters[at], ClusterEffect::None);

@@ -356,7 +356,9 @@ async fn dropped_secret_is_found_or_the_run_says_what_it_could_not_search() {
 
     both.run(Succeeded).await;
     proxy.add(throttle());
-    let warning = pruned(proxy.kubeconfig().to_string()).await.summary.warnings.concat();
+    let summary = pruned(proxy.kubeconfig().to_string()).await.summary;
+    assert_eq!(summary.verdict(), Partial);
+    let warning = summary.warnings.concat();
     assert!(["incomplete", "Secret", "429"].iter().all(|word| warning.contains(word)), "{warning}");
     proxy.clear();
     proxy.add(throttle().times(1));
