@@ -246,6 +246,22 @@ async fn hook_deletes_no_data_and_nothing_of_others() {
 }
 
 #[tokio::test]
+async fn advice_for_a_delete_hook_whose_name_is_taken_works() {
+    let team = Team::new("taken_hook").await;
+    let theirs = team.config_map("farewell", "theirs");
+    let farewell = hook(&team.config_map("farewell", "ours"), "pre-delete");
+    team.run_with("deploy", &[&team.config_map("app", "1"), &farewell]).await.ends(0, &[]);
+    team.api.restore(&theirs).await.unwrap();
+
+    let refused = team.run("undeploy --yes").await;
+    refused.ends(4, &["delete the object, and run again"]);
+    assert!(!refused.out.contains("--take-ownership"), "{refused:?}");
+
+    team.api.delete(&theirs).await;
+    team.run("undeploy --yes").await.ends(0, &[]);
+}
+
+#[tokio::test]
 async fn object_that_a_hook_has_deleted_is_created_again_although_it_was_approved_as_unchanged() {
     let team = Team::scripted_with_controllers().await;
     let config = team.config_map("app", "1");

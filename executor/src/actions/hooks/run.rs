@@ -239,12 +239,17 @@ impl HookRun<'_> {
                 "is no hook, and was not deployed with this deployment".to_string(),
             ),
         };
-        let text = message!(
-            "{} exists and {whose}, so the hook does not replace it; rename the hook, delete the \
-             object, or add {}",
-            classify::name(subject),
-            TAKE_OVER
-        );
+        // Only a deploy of files can rename the hook or take its object over.
+        let plan = &self.runner.plan;
+        let advice = if plan.deploys() && !plan.options.is_rollback {
+            message!("rename the hook, delete the object, or add {}", TAKE_OVER)
+        } else {
+            "delete the object, and run again".into()
+        };
+
+        let name = classify::name(subject);
+        let text =
+            message!("{name} exists and {whose}, so the hook does not replace it; {}", advice);
         Verdict::refused(reason, text.map(capped))
     }
 
