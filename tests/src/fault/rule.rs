@@ -159,6 +159,9 @@ pub enum Fault {
     After(Arc<dyn Fn() + Send + Sync>),
 }
 
+/// A function that chooses requests. It sees each request once, in the order of arrival.
+type Condition = Box<dyn FnMut(&Seen) -> bool + Send>;
+
 /// A fault, and the requests that it applies to.
 pub struct Rule {
     method: Option<Method>,
@@ -166,6 +169,7 @@ pub struct Rule {
     spares_locks: bool,
     is_whole: bool,
     watches: bool,
+    condition: Option<Condition>,
     skip: u32,
     times: Option<u32>,
     pub(super) fault: Fault,
@@ -181,11 +185,17 @@ impl Rule {
             spares_locks: false,
             is_whole: false,
             watches: false,
+            condition: None,
             skip: 0,
             times: None,
             fault,
             in_flight: 0,
         }
+    }
+
+    /// Creates a rule for the requests that a function chooses.
+    pub fn when(condition: impl FnMut(&Seen) -> bool + Send + 'static, fault: Fault) -> Self {
+        Self { condition: Some(Box::new(condition)), ..Self::any("", fault) }
     }
 
     /// Creates a rule for GET requests whose path contains `path`.
@@ -238,7 +248,8 @@ impl Rule {
             && if self.is_whole { seen.path == self.path } else { seen.path.contains(&self.path) }
             && (!self.watches || seen.is_watch())
             && !(self.spares_locks && seen.is_about_a_lock())
-            && self.times != Some(0);
+            && self.times != Some(0)
+            && self.condition.as_mut().is_none_or(|condition| condition(seen));
         if !fits {
             return false;
         }

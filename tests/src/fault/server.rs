@@ -184,6 +184,10 @@ async fn handle(
             gate.passed().await;
             canned.into_response(body::whole)
         }
+        Some(Fault::Hold(gate)) if seen.is_watch() => {
+            gate.passed().await;
+            shared.upstream.open(&seen).await
+        }
         Some(Fault::Hold(gate)) => {
             gate.passed().await;
             forward().await.into_response(body::whole)
@@ -206,6 +210,7 @@ async fn handle(
             call();
             std::future::pending().await
         }
+        Some(Fault::Lose(Loss::BeforeHeaders)) if seen.is_watch() => break_off().await,
         Some(Fault::Lose(loss)) => {
             let canned = forward().await;
             match loss {

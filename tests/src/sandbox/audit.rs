@@ -12,9 +12,25 @@ use serde::Deserialize;
 
 /// Audit policy: one line for each request after its response, without bodies. The API server's
 /// requests to itself are left out.
-pub(crate) const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: \
-                                 [RequestReceived]\nrules:\n- {level: None, users: \
-                                 ['system:apiserver']}\n- level: Metadata\n";
+pub(crate) const ALL_REQUESTS: &str = "
+apiVersion: audit.k8s.io/v1
+kind: Policy
+omitStages: [RequestReceived]
+rules:
+- {level: None, users: ['system:apiserver']}
+- level: Metadata
+";
+
+/// The same policy for the writes of ServiceAccounts only.
+pub(crate) const WRITES_OF_SERVICE_ACCOUNTS: &str = "
+apiVersion: audit.k8s.io/v1
+kind: Policy
+omitStages: [RequestReceived]
+rules:
+- level: Metadata
+  userGroups: ['system:serviceaccounts']
+  verbs: [create, update, patch, delete, deletecollection]
+";
 
 /// One request in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -133,10 +149,10 @@ impl Log {
         &self.path
     }
 
-    /// Returns all events so far.
-    pub(crate) fn read(&mut self) -> anyhow::Result<&[Event]> {
+    /// Returns all events so far, except those that a caller removed from the list.
+    pub(crate) fn read(&mut self) -> anyhow::Result<&mut Vec<Event>> {
         // The file is created with the first event.
-        let Ok(mut file) = File::open(&self.path) else { return Ok(&self.events) };
+        let Ok(mut file) = File::open(&self.path) else { return Ok(&mut self.events) };
         let mut added = Vec::new();
         file.seek(SeekFrom::Start(self.offset))?;
         file.read_to_end(&mut added)?;
@@ -149,6 +165,6 @@ impl Log {
             );
             self.offset += line.len() as u64;
         }
-        Ok(&self.events)
+        Ok(&mut self.events)
     }
 }

@@ -42,7 +42,7 @@ pub(crate) struct TokenUser {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
     pub(crate) otlp: Option<String>,
-    pub(crate) audit: bool,
+    pub(crate) audit_policy: Option<&'static str>,
     pub(crate) service_accounts: bool,
     pub(crate) token_users: Vec<TokenUser>,
     pub(crate) flags: Vec<String>,
@@ -107,7 +107,8 @@ impl Cluster {
             program: program.to_owned(),
             port,
             audit_log: settings
-                .audit
+                .audit_policy
+                .is_some()
                 .then(|| Mutex::new(audit::Log::at(folder.path().join("audit.log")))),
             folder,
         };
@@ -117,7 +118,7 @@ impl Cluster {
     }
 
     fn arguments(&self, etcd: &str, settings: &Settings) -> anyhow::Result<Vec<String>> {
-        let Settings { otlp, audit: _, service_accounts, token_users, flags } = settings;
+        let Settings { otlp, audit_policy, service_accounts, token_users, flags } = settings;
         let file = |name: &str, text: &str| {
             Ok::<_, anyhow::Error>(self.folder.write(name, text)?.display().to_string())
         };
@@ -175,8 +176,8 @@ impl Cluster {
             );
             arguments.push(format!("--tracing-config-file={}", file("tracing.yaml", &tracing)?));
         }
-        if let Some(log) = &self.audit_log {
-            arguments.push(format!("--audit-policy-file={}", file("audit.yaml", audit::POLICY)?));
+        if let (Some(log), Some(policy)) = (&self.audit_log, audit_policy) {
+            arguments.push(format!("--audit-policy-file={}", file("audit.yaml", policy)?));
             arguments.push(format!("--audit-log-path={}", lock(log).path().display()));
             // Otherwise the file is rotated at 100 MB.
             arguments.push("--audit-log-maxsize=100000".to_owned());

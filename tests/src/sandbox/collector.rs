@@ -95,6 +95,14 @@ impl Collector {
         }
     }
 
+    /// Returns all spans that have arrived, as text. Jaeger cannot list them.
+    pub fn all_text(&self) -> anyhow::Result<String> {
+        match &self.0 {
+            Kind::Jaeger(_) => bail!("Jaeger returns only one trace at a time"),
+            Kind::InProcess { spans, .. } => Ok(format!("{:?}", spans.lock())),
+        }
+    }
+
     /// Returns a trace as far as it has arrived.
     pub async fn trace(&self, trace_id: &str) -> anyhow::Result<Trace> {
         match &self.0 {

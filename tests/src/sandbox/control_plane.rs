@@ -6,6 +6,7 @@ use futures::future::{try_join, try_join_all};
 use tokio::sync::Semaphore;
 
 use super::{
+    audit,
     cluster::{ADMIN, ADMIN_GROUP, Cluster, Settings, TokenUser},
     controllers,
     etcd::Etcd,
@@ -75,6 +76,7 @@ pub struct Builder {
     api_server: Option<Tool>,
     settings: Settings,
     controller_manager: bool,
+    controller_manager_flags: Vec<String>,
     scheduler: bool,
     kwok: bool,
     toolbox: Option<Toolbox>,
@@ -98,8 +100,18 @@ impl Builder {
 
     /// Makes the API servers write audit logs.
     #[must_use]
-    pub fn audit(mut self) -> Self {
-        self.settings.audit = true;
+    pub fn audit(self) -> Self {
+        self.audit_with(audit::ALL_REQUESTS)
+    }
+
+    /// Makes the API servers write audit logs that contain only the writes of ServiceAccounts.
+    #[must_use]
+    pub fn audit_writes_of_service_accounts(self) -> Self {
+        self.audit_with(audit::WRITES_OF_SERVICE_ACCOUNTS)
+    }
+
+    fn audit_with(mut self, policy: &'static str) -> Self {
+        self.settings.audit_policy = Some(policy);
         self
     }
 
@@ -135,6 +147,13 @@ impl Builder {
     pub fn controller_manager(mut self) -> Self {
         self.controller_manager = true;
         self.service_accounts()
+    }
+
+    /// Adds a flag of the controller managers, for example `--kube-api-qps=100`.
+    #[must_use]
+    pub fn controller_manager_flag(mut self, flag: &str) -> Self {
+        self.controller_manager_flags.push(flag.to_owned());
+        self
     }
 
     /// Makes service accounts mandatory for pods, as in real clusters. Without a controller
@@ -180,6 +199,7 @@ impl Builder {
             api_server,
             mut settings,
             controller_manager,
+            controller_manager_flags,
             scheduler,
             kwok,
             toolbox,
@@ -218,7 +238,8 @@ impl Builder {
             }
             let manager = async {
                 if controller_manager {
-                    controllers::controller_manager(cluster, tools).await?;
+                    controllers::controller_manager(cluster, tools, &controller_manager_flags)
+                        .await?;
                 }
                 anyhow::Ok(())
             };

@@ -24,7 +24,11 @@ use super::{
 };
 
 /// Starts a controller manager and waits until its controllers work.
-pub(crate) async fn controller_manager(cluster: &Cluster, tools: &Toolbox) -> anyhow::Result<()> {
+pub(crate) async fn controller_manager(
+    cluster: &Cluster,
+    tools: &Toolbox,
+    flags: &[String],
+) -> anyhow::Result<()> {
     let folder = cluster.folder().path();
     let mut command = with_kubeconfigs(cluster, tools, Tool::KubeControllerManager)?;
     command
@@ -37,7 +41,8 @@ pub(crate) async fn controller_manager(cluster: &Cluster, tools: &Toolbox) -> an
         .arg("--service-account-private-key-file")
         .arg(folder.join("service-accounts.key"))
         .arg("--root-ca-file")
-        .arg(folder.join("ca.crt"));
+        .arg(folder.join("ca.crt"))
+        .args(flags);
     start(cluster, Tool::KubeControllerManager, &command)?;
     // Pods can be created as soon as this account exists.
     let accounts: Api<ServiceAccount> = Api::namespaced(cluster.client().await?, "default");

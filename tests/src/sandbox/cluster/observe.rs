@@ -37,10 +37,18 @@ impl Cluster {
 
     /// Reads the audit log: all requests answered so far, oldest first.
     pub fn audit(&self) -> anyhow::Result<Vec<audit::Event>> {
-        self.with_audit(<[_]>::to_vec)
+        self.with_audit(|events| events.clone())
     }
 
-    fn with_audit<T>(&self, read: impl FnOnce(&[audit::Event]) -> T) -> anyhow::Result<T> {
+    /// Returns the wanted events of the audit log. Later calls do not return them again.
+    pub fn take_audit(
+        &self,
+        wanted: impl Fn(&audit::Event) -> bool,
+    ) -> anyhow::Result<Vec<audit::Event>> {
+        self.with_audit(|events| events.extract_if(.., |event| wanted(event)).collect())
+    }
+
+    fn with_audit<T>(&self, read: impl FnOnce(&mut Vec<audit::Event>) -> T) -> anyhow::Result<T> {
         let log = self
             .audit_log
             .as_ref()
