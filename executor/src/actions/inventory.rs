@@ -294,8 +294,11 @@ impl Inventory {
         };
         let prover = Prover { cx, at, kind: &kind, schema, observes: self.observes, hashed };
         let mut items = InventoryItemReader::new(&prover, &kind, at, &steps, &self.memory);
-        let is_metadata_enough =
-            to_prove.is_empty() && Relations::are_in_metadata(&kind.api_version, &kind.kind);
+        // The values of a Secret that the plan no longer has must still be masked in other objects.
+        let needs_values = kind::is_secret(&kind.api_version, &kind.kind) && cx.plan.deploys();
+        let is_metadata_enough = to_prove.is_empty()
+            && !needs_values
+            && Relations::are_in_metadata(&kind.api_version, &kind.kind);
         let listing = async {
             match query.cluster.ahead.take(&cx.plan.design.id, &kind, query.deadline).await {
                 Some(early) => {

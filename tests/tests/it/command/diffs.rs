@@ -108,6 +108,24 @@ async fn rotated_secret_is_in_no_output_whoever_has_created_it() {
 }
 
 #[tokio::test]
+async fn value_of_the_last_secret_is_masked_when_the_files_drop_that_secret() {
+    let (user, _) = User::of(cluster_with_controllers().await, "diffs-dropped").await;
+    let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
+                  stringData: {key: CANARYVALUE}\n";
+    user.write("a.yaml", &(config_map("client", "auth CANARYVALUE") + secret));
+    user.run("switchyard deploy -f a.yaml --name diffs-dropped -y").await.ends(0, &[]);
+    user.write("a.yaml", &config_map("client", "anonymous"));
+
+    for verb in ["diff", "deploy --dry-run", "deploy --prune --show-diff -y"] {
+        let output = user.run(&format!("switchyard {verb} -f a.yaml --name diffs-dropped")).await;
+
+        let all = output.out + &output.err;
+        assert!(all.contains("[redacted]") && all.contains("anonymous"), "{verb}: {all}");
+        assert!(!all.contains("CANARY"), "{verb}: {all}");
+    }
+}
+
+#[tokio::test]
 async fn diff_reports_what_the_server_would_refuse_if_it_may_ask() {
     let cluster = cluster_with_controllers().await;
     let (user, ns) = User::of(cluster, "diffs-refused").await;
