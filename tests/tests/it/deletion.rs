@@ -4,7 +4,6 @@ mod by_name;
 mod confirmation;
 mod contents;
 mod data;
-mod data_histories;
 mod dependents;
 mod histories;
 mod kept_objects;

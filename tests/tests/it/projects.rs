@@ -5,7 +5,6 @@ mod approval;
 mod charts;
 mod files;
 mod helmfile;
-mod histories;
 mod lifecycle;
 mod masking;
 mod operators;

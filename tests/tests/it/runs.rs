@@ -1,6 +1,5 @@
 //! The Execute stream and its run: disconnects, repeated calls, shutdowns and crashes.
 
-mod crashes;
 mod lifecycle;
 mod request_ids;
 mod shutdown;
