@@ -1,4 +1,4 @@
-# Runs the gate, and for a tag the release check. Both are scripts in .ci, so that they can be run anywhere.
+# Runs the gate, every night the hunt, and for a tag the release check. All are scripts in .ci, so that they can be run anywhere.
 name: ci
 on:
   push:
@@ -13,9 +13,12 @@ permissions:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ github.ref_type == 'tag' && 360 || 120 }}
+    timeout-minutes: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 360 || 120 }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          # The hunt builds the previous release.
+          fetch-depth: ${{ github.event_name == 'schedule' && '0' || '1' }}
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26"
@@ -33,6 +36,9 @@ jobs:
       - name: Check the dependencies for advisories
         if: github.event_name == 'schedule' || github.ref_type == 'tag'
         run: ~/.cache/switchyard/cargo-deny/bin/cargo-deny --locked check advisories
+      - name: Run the hunt
+        if: github.event_name == 'schedule'
+        run: bash .ci/hunt 60
       - name: Run the release check
         if: github.ref_type == 'tag'
         run: |

@@ -26,4 +26,13 @@ impl Rng {
     pub fn one_of<'a, T>(&mut self, some: &'a [T]) -> &'a T {
         &some[self.below(some.len())]
     }
+
+    /// Returns one of the candidates, or `None` if there is none.
+    pub fn pick<T>(&mut self, candidates: impl Iterator<Item = T>) -> Option<T> {
+        let mut candidates: Vec<T> = candidates.collect();
+        if candidates.is_empty() {
+            return None;
+        }
+        Some(candidates.swap_remove(self.below(candidates.len())))
+    }
 }

@@ -22,6 +22,7 @@ mod errors;
 mod fleets;
 mod follow_ups;
 mod hooks;
+mod hunt;
 mod input;
 mod installation;
 mod locks;

@@ -1,0 +1,133 @@
+//! The kinds of fault that are known and not fixed yet. The hunt reports them separately, and they
+//! do not make it fail. Remove an entry together with its fault.
+
+use crate::{
+    finding::Finding,
+    history::{Account, Event, HOME, Job, Operation, Request, flag::Flag, objects},
+    judge::Symptom,
+};
+
+pub(crate) struct KnownFault {
+    /// The area of the product, and the fault.
+    pub(crate) description: &'static str,
+    symptoms: &'static [Symptom],
+    /// Reports whether a finding with one of these symptoms has the circumstances of the fault.
+    applies: fn(&Finding) -> bool,
+}
+
+pub(crate) const FAULTS: &[KnownFault] = &[
+    KnownFault {
+        description: "requests: an older request overwrites a newer one",
+        symptoms: &[Symptom::Overwritten],
+        applies: |_| true,
+    },
+    KnownFault {
+        description: "requests: a caller of the API cannot cancel a run that has not started",
+        symptoms: &[Symptom::StartedAfterCancel],
+        applies: |finding| request(finding, |request| request.interface.is_api()),
+    },
+    KnownFault {
+        description: "requests: the result of a repeated request ignores its killed first run",
+        symptoms: &[Symptom::NotUntouched, Symptom::NotRolledBack],
+        applies: |finding| {
+            request(finding, |request| {
+                request.interface.is_api() && request.event().is_some_and(Event::is_kill)
+            })
+        },
+    },
+    KnownFault {
+        description: "requests: a tenant can claim the default namespace of another team",
+        symptoms: &[
+            Symptom::ForeignDeleted,
+            Symptom::HistoryChanged,
+            Symptom::NotDeleted,
+            Symptom::Stuck,
+            Symptom::WrongVersion,
+        ],
+        applies: |finding| {
+            any_job(finding, |job| job.account == Account::Tenant && job.namespace() == HOME)
+        },
+    },
+    KnownFault {
+        description: "requests: an undeploy fails while another tenant uses the same name",
+        symptoms: &[Symptom::Stuck],
+        applies: |finding| {
+            request(finding, |request| request.operation == Operation::Undeploy)
+                && any_job(finding, |job| job.account == Account::Tenant)
+                && complains(finding, "the search for left-overs")
+        },
+    },
+    KnownFault {
+        description: "requests: an undeploy by name or a prune does not call the adapter",
+        symptoms: &[Symptom::AdapterSkipped, Symptom::NotDeleted],
+        applies: |finding| {
+            finding.violation.object.as_ref().is_some_and(|key| key.name == objects::ADAPTER_OBJECT)
+        },
+    },
+    KnownFault {
+        description: "projects: an undeploy fails if only another environment has a deployment",
+        symptoms: &[Symptom::Stuck, Symptom::WrongPrediction],
+        applies: |finding| is_in_project(finding) && complains(finding, "deployed there with"),
+    },
+    KnownFault {
+        description: "projects: one environment deletes a deployment that another one shares",
+        symptoms: &[Symptom::SharedDeleted],
+        applies: |_| true,
+    },
+    KnownFault {
+        description: "projects: a rollback advises a flag that it does not have",
+        symptoms: &[Symptom::Stuck],
+        applies: |finding| {
+            request(finding, |request| {
+                let has_unknown_flag = request.has(Flag::Adopt) || request.has(Flag::TakeOwnership);
+                matches!(request.operation, Operation::Rollback(_) | Operation::Repair)
+                    && has_unknown_flag
+            })
+        },
+    },
+    KnownFault {
+        description: "controllers: --force-conflicts removes a key that was added to a selector",
+        symptoms: &[Symptom::FieldErased],
+        applies: |finding| concerns(finding, "Service"),
+    },
+    KnownFault {
+        description: "controllers: a reformatted value or a key in a selector counts as drift",
+        symptoms: &[Symptom::FalseDrift],
+        applies: |finding| complains(finding, "conflict with \"controller\""),
+    },
+    KnownFault {
+        description: "controllers: a StatefulSet that owns its PVCs cannot be recreated",
+        symptoms: &[Symptom::Stuck],
+        applies: |finding| {
+            complains(finding, "is not recreated") && complains(finding, "StatefulSet")
+        },
+    },
+];
+
+/// Returns the known fault that explains a finding.
+pub(crate) fn explanation(finding: &Finding) -> Option<&'static KnownFault> {
+    let symptom = finding.violation.symptom;
+    FAULTS.iter().find(|fault| fault.symptoms.contains(&symptom) && (fault.applies)(finding))
+}
+
+/// Reports whether the request that broke the law has a property.
+fn request(finding: &Finding, has_property: fn(&Request) -> bool) -> bool {
+    finding.request.as_ref().is_some_and(has_property)
+}
+
+fn is_in_project(finding: &Finding) -> bool {
+    request(finding, |request| request.job.environment().is_some())
+}
+
+fn any_job(finding: &Finding, has_property: fn(&Job) -> bool) -> bool {
+    finding.history.jobs().any(has_property)
+}
+
+fn concerns(finding: &Finding, kind: &str) -> bool {
+    finding.violation.object.as_ref().is_some_and(|key| key.kind == kind)
+}
+
+fn complains(finding: &Finding, words: &str) -> bool {
+    let mut complaints = finding.report.iter().flat_map(|report| &report.complaints);
+    complaints.any(|complaint| complaint.contains(words))
+}

@@ -1,0 +1,336 @@
+//! Calls the API as the manual tells a service to: with a request ID, which it repeats after the
+//! server was lost.
+
+mod messages;
+
+use std::{fs, pin::pin, time::Duration};
+
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use serde_json::{Value, json};
+use switchyard_proto::v1::{
+    CancelRunRequest, ClusterAccess, DeployRequest, ExecuteRequest, ExecuteResponse,
+    ListDeploymentsRequest, ListRunsRequest, PlanRequest, Start, deploy_response, execute_request,
+    plan_response,
+};
+use switchyard_tests::client::{self, Client};
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+use tonic_types::StatusExt as _;
+use uuid::Uuid;
+
+use self::messages::{from_json, to_json};
+use super::{LONGEST_RUN, Mode, Signals, Stage};
+use crate::{
+    history::{Interface, Operation, Request},
+    report::{Ending, Report},
+};
+
+/// The label by which a caller finds the run of its request.
+const LABEL: &str = "request";
+
+/// The time in which a server would start a run that it was about to start.
+const QUIET: Duration = Duration::from_secs(3);
+
+/// The beginning of the line that calls a method.
+const GRPCURL: &str = r#"grpcurl -plaintext -H "authorization: Bearer $TOKEN" -d @ localhost:7002"#;
+
+/// One request, which can be sent several times.
+struct Call<'a> {
+    stage: &'a Stage<'a>,
+    request: &'a Request,
+    mode: Mode,
+    id: String,
+}
+
+/// The responses to one call.
+#[derive(Default)]
+struct Responses {
+    events: Vec<Value>,
+    error: Option<Status>,
+}
+
+impl Stage<'_> {
+    pub(super) async fn call_api(
+        &self,
+        request: &Request,
+        mode: Mode,
+        signals: &Signals,
+    ) -> anyhow::Result<Report> {
+        let call = Call { stage: self, request, mode, id: Uuid::new_v4().to_string() };
+        let client = self.client(request.job.account).await?;
+        let mut responses = Responses::default();
+
+        let is_cancelled = tokio::select! {
+            ended = timeout(LONGEST_RUN, call.send(&client, &mut responses)) => match ended {
+                Ok(sent) => return sent.map(|()| responses.report()),
+                Err(_) => return Ok(Report { ending: Ending::Crashed, ..responses.report() }),
+            },
+            () = signals.kill.cancelled() => {
+                self.kill_server();
+                false
+            }
+            () = call.cancel_on(signals, &client) => true,
+        };
+
+        if is_cancelled {
+            call.wait_until_quiet(&client).await?;
+            return Ok(Report { ending: Ending::Unknown, ..responses.report() });
+        }
+        call.repeat().await
+    }
+}
+
+impl Call<'_> {
+    /// Repeats the request on a new server, once the lock of the killed server has expired.
+    async fn repeat(&self) -> anyhow::Result<Report> {
+        self.stage.outwait_lock().await;
+        let client = self.stage.client(self.request.job.account).await?;
+        let mut responses = Responses::default();
+
+        let Ok(sent) = timeout(LONGEST_RUN, self.send(&client, &mut responses)).await else {
+            return Ok(Report { ending: Ending::Crashed, ..responses.report() });
+        };
+        sent?;
+
+        // A refusal says nothing about the first call.
+        let mut report = responses.report();
+        if report.ending == Ending::Refused {
+            report.ending = Ending::Unknown;
+        }
+        Ok(report)
+    }
+
+    /// Cancels the run when the user does. If the server lists no run for the request yet, this
+    /// returns, since the caller can then only close its call.
+    async fn cancel_on(&self, signals: &Signals, client: &Client) {
+        signals.cancel.cancelled().await;
+
+        if let Ok(Some(run_id)) = self.run_in_progress(client).await {
+            let cancel = CancelRunRequest { run_id, ..CancelRunRequest::default() };
+            // This fails if the run has ended meanwhile.
+            client.executor().cancel_run(cancel).await.ok();
+            std::future::pending().await
+        }
+    }
+
+    /// Waits until no run of the request is in progress or about to start.
+    async fn wait_until_quiet(&self, client: &Client) -> anyhow::Result<()> {
+        sleep(QUIET).await;
+        loop {
+            let requests_before = self.stage.requests().len();
+            sleep(QUIET).await;
+
+            let is_quiet = self.stage.requests().len() == requests_before;
+            if is_quiet && self.run_in_progress(client).await?.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn run_in_progress(&self, client: &Client) -> Result<Option<String>, Status> {
+        let filter = ListRunsRequest {
+            labels: [(LABEL.to_owned(), self.id.clone())].into(),
+            going_on: Some(true),
+            ..ListRunsRequest::default()
+        };
+        let mut runs = client.executor().list_runs(filter).await?.into_inner().runs;
+        Ok(runs.pop().map(|run| run.run_id))
+    }
+
+    async fn send(&self, client: &Client, responses: &mut Responses) -> anyhow::Result<()> {
+        let received = match (self.request.operation, self.request.interface) {
+            (Operation::Rollback(number), _) => {
+                let parts = self.stored_plan(client, number.unwrap_or_default()).await?;
+                self.execute(client, parts, responses).await
+            }
+            (_, Interface::Deploy) => {
+                let plan = self.plan_request("{plan: .}", "ExecutorService/Deploy")?;
+                self.deploy(client, plan, responses).await
+            }
+            _ => {
+                let methods = format!(
+                    "PlannerService/Plan \\\n  | {GRPCURL} switchyard.v1.ExecutorService/Execute"
+                );
+                let parts = plan(client, self.plan_request(".", &methods)?).await;
+                self.execute(client, parts, responses).await
+            }
+        };
+
+        responses.error = received.err();
+        Ok(())
+    }
+
+    /// Returns the request of Plan, and adds the line to the transcript that sends it.
+    fn plan_request(&self, wrapper: &str, method: &str) -> anyhow::Result<PlanRequest> {
+        let mut request = messages::plan_request(self.request, self.mode, self.stage.clusters());
+        let mut jq = format!("jq -n '{request} | {wrapper}'");
+
+        if self.request.operation == Operation::Deploy {
+            let file = self.stage.input_file(&self.request.job)?;
+            jq = format!(
+                "jq -n --rawfile file {file} '{request} | .design.document = $file | {wrapper}'"
+            );
+            let document = fs::read_to_string(self.stage.folder.path().join(file))?;
+            request["design"]["document"] = json!(document);
+        }
+
+        self.note(&format!("{jq} \\\n  | {GRPCURL} switchyard.v1.{method}"));
+        from_json("PlanRequest", &request)
+    }
+
+    /// Returns the part of Execute that names a revision on the clusters.
+    async fn stored_plan(
+        &self,
+        client: &Client,
+        number: u32,
+    ) -> anyhow::Result<Result<Vec<execute_request::Part>, Status>> {
+        let job = &self.request.job;
+        let clusters = self.stage.clusters();
+        let filter =
+            json!({"clusters": clusters, "name": job.name(), "namespace": job.namespace()});
+        let request = ListDeploymentsRequest {
+            access: self.access(),
+            ..from_json("ListDeploymentsRequest", &json!({"filter": filter}))?
+        };
+
+        let listed = match client.deployments().list_deployments(request).await {
+            Ok(listed) => listed.into_inner().try_collect::<Vec<_>>().await,
+            Err(status) => Err(status),
+        };
+        let found = listed.map(|listed| listed.into_iter().find_map(|item| item.deployment));
+        // Execute refuses the empty deployment that stands for a missing one.
+        let deployment = match found {
+            Ok(deployment) => deployment.unwrap_or_default(),
+            Err(status) => return Ok(Err(status)),
+        };
+
+        let mut stored = messages::stored_plan(self.request, self.mode);
+        stored["revision"] = json!({
+            "designId": deployment.design_id,
+            "namespace": deployment.namespace,
+            "number": number,
+            "clusters": clusters,
+        });
+        let part = json!({"stored": stored});
+        self.note(&format!(
+            "echo '{part}' \\\n  | {GRPCURL} switchyard.v1.ExecutorService/Execute"
+        ));
+
+        let part: ExecuteRequest = from_json("ExecuteRequest", &part)?;
+        Ok(Ok(part.part.into_iter().collect()))
+    }
+
+    async fn deploy(
+        &self,
+        client: &Client,
+        plan: PlanRequest,
+        responses: &mut Responses,
+    ) -> Result<(), Status> {
+        let request = DeployRequest {
+            plan: Some(plan),
+            access: self.access(),
+            request_id: self.id.clone(),
+            labels: [(LABEL.to_owned(), self.id.clone())].into(),
+            ..DeployRequest::default()
+        };
+
+        let parts = client.executor().deploy(request).await?.into_inner();
+        let events = parts.try_filter_map(|response| async move {
+            match response.part {
+                Some(deploy_response::Part::Event(event)) => Ok(Some(event)),
+                _ => Ok(None),
+            }
+        });
+        responses.read(events).await
+    }
+
+    async fn execute(
+        &self,
+        client: &Client,
+        plan: Result<Vec<execute_request::Part>, Status>,
+        responses: &mut Responses,
+    ) -> Result<(), Status> {
+        let start = Start {
+            request_id: self.id.clone(),
+            labels: [(LABEL.to_owned(), self.id.clone())].into(),
+        };
+
+        let mut parts = vec![execute_request::Part::Start(start)];
+        parts.extend(self.access().into_iter().map(execute_request::Part::Cluster));
+        parts.extend(plan?);
+
+        let requests: Vec<_> =
+            parts.into_iter().map(|part| ExecuteRequest { part: Some(part) }).collect();
+        let events = client.executor().execute(stream::iter(requests)).await?.into_inner();
+        responses.read(events).await
+    }
+
+    /// Returns the caller's kubeconfigs, or nothing if the server impersonates the caller.
+    fn access(&self) -> Vec<ClusterAccess> {
+        if self.stage.setup.impersonates {
+            return Vec::new();
+        }
+
+        let kubeconfigs = &self.stage.credentials[&self.request.job.account].kubeconfigs;
+        let named = self.stage.clusters().iter().zip(kubeconfigs);
+        named.map(|(name, kubeconfig)| client::kubeconfig(name, kubeconfig.to_string())).collect()
+    }
+
+    fn note(&self, line: &str) {
+        let account = self.request.job.account;
+        let access = if self.stage.setup.impersonates { "" } else { ", and sent its kubeconfig" };
+        let transcript = &self.stage.transcript;
+
+        transcript.command(&format!("TOKEN=$(cat {account}.token)"));
+        transcript.command(line);
+        transcript.comment(&format!("The caller used the request ID {}{access}.", self.id));
+    }
+}
+
+async fn plan(client: &Client, request: PlanRequest) -> Result<Vec<execute_request::Part>, Status> {
+    let request = PlanRequest { encoded: true, ..request };
+    let responses: Vec<_> =
+        client.planner().plan(request).await?.into_inner().try_collect().await?;
+
+    let parts = responses.into_iter().filter_map(|response| match response.part {
+        Some(plan_response::Part::Encoded(part)) => Some(execute_request::Part::Encoded(part)),
+        _ => None,
+    });
+    Ok(parts.collect())
+}
+
+impl Responses {
+    async fn read(
+        &mut self,
+        events: impl Stream<Item = Result<ExecuteResponse, Status>>,
+    ) -> Result<(), Status> {
+        let mut events = pin!(events);
+        while let Some(event) = events.next().await {
+            self.events.push(to_json("ExecuteResponse", &event?));
+        }
+        Ok(())
+    }
+
+    fn report(&self) -> Report {
+        let mut summaries = self.events.iter().map(|event| &event["summary"]);
+        let summary = summaries.find(|summary| summary["complete"] == true);
+        let refusal = self.error.as_ref().and_then(Status::get_details_error_info);
+
+        let ending = match summary {
+            Some(summary) if summary["verdict"] == "VERDICT_SUCCEEDED" => Ending::Succeeded,
+            Some(summary) if summary["state"] == "DEPLOYMENT_STATE_UNKNOWN" => Ending::Unknown,
+            Some(_) => Ending::Failed,
+            None if self.events.is_empty() && refusal.is_some() => Ending::Refused,
+            None => Ending::Unknown,
+        };
+
+        let mut lines: Vec<_> = self.events.iter().map(Value::to_string).collect();
+        if let Some(status) = &self.error {
+            let reason = refusal.map(|refusal| refusal.reason);
+            let details = format!("{:?}", status.get_error_details());
+            let error = json!({"reason": reason, "message": status.message(), "details": details});
+            lines.push(json!({"error": error}).to_string());
+        }
+        Report::new(ending, lines.join("\n"))
+    }
+}
