@@ -3,7 +3,7 @@
 
 use crate::{
     finding::Finding,
-    history::{Account, Event, HOME, Job, Operation, Request, flag::Flag, objects},
+    history::{Account, Edit, Event, HOME, Job, Operation, Request, Step, flag::Flag, objects},
     judge::Symptom,
 };
 
@@ -54,7 +54,8 @@ pub(crate) const FAULTS: &[KnownFault] = &[
         applies: |finding| {
             request(finding, |request| request.operation == Operation::Undeploy)
                 && any_job(finding, |job| job.account == Account::Tenant)
-                && complains(finding, "the search for left-overs")
+                && (complains(finding, "the search for left-overs")
+                    || complains(finding, "deployed there with"))
         },
     },
     KnownFault {
@@ -67,7 +68,10 @@ pub(crate) const FAULTS: &[KnownFault] = &[
     KnownFault {
         description: "projects: an undeploy fails if only another environment has a deployment",
         symptoms: &[Symptom::Stuck, Symptom::WrongPrediction],
-        applies: |finding| is_in_project(finding) && complains(finding, "deployed there with"),
+        applies: |finding| {
+            any_job(finding, |job| job.environment().is_some())
+                && complains(finding, "deployed there with")
+        },
     },
     KnownFault {
         description: "projects: one environment deletes a deployment that another one shares",
@@ -96,6 +100,11 @@ pub(crate) const FAULTS: &[KnownFault] = &[
         applies: |finding| complains(finding, "conflict with \"controller\""),
     },
     KnownFault {
+        description: "controllers: a workload that was scaled to zero counts as healthy",
+        symptoms: &[Symptom::FalseHealth],
+        applies: |finding| finding.history.steps.iter().any(scales_to_zero),
+    },
+    KnownFault {
         description: "controllers: a StatefulSet that owns its PVCs cannot be recreated",
         symptoms: &[Symptom::Stuck],
         applies: |finding| {
@@ -115,12 +124,12 @@ fn request(finding: &Finding, has_property: fn(&Request) -> bool) -> bool {
     finding.request.as_ref().is_some_and(has_property)
 }
 
-fn is_in_project(finding: &Finding) -> bool {
-    request(finding, |request| request.job.environment().is_some())
-}
-
 fn any_job(finding: &Finding, has_property: fn(&Job) -> bool) -> bool {
     finding.history.jobs().any(has_property)
+}
+
+fn scales_to_zero(step: &Step) -> bool {
+    matches!(step, Step::ByHand(Edit::Patch { patch, .. }) if patch["spec"]["replicas"] == 0)
 }
 
 fn concerns(finding: &Finding, kind: &str) -> bool {
