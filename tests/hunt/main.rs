@@ -43,7 +43,7 @@ use self::{
     world::{Builds, World},
 };
 
-/// Plays random histories against Switchyard, and reports those that break a law.
+/// Plays random histories against Switchyard, and reports each violation of a law.
 #[derive(Parser)]
 #[command(bin_name = "cargo hunt", group = ArgGroup::new("task").required(true))]
 struct Args {

@@ -16,8 +16,8 @@ use crate::{
 /// No new round starts after this time.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// A change that makes a history simpler. Those that remove a step come last, because they change
-/// the indices of later steps.
+/// A change that makes a history simpler. The removal of a step comes last, because it changes the
+/// indices of later steps.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cut {
     SecondCluster,

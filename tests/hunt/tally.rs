@@ -94,7 +94,7 @@ impl Tally {
 
     pub(crate) fn print_summary(&self) {
         println!("\nHistories played: {}", self.histories);
-        println!("Disturbances in those that passed: {}", self.disturbances);
+        println!("Disturbances in passing histories: {}", self.disturbances);
         if self.not_judged > 0 {
             println!("Histories that could not be judged: {}", self.not_judged);
         }

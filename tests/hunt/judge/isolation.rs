@@ -52,7 +52,7 @@ pub(crate) fn check_history(before: &Report, after: &Report) -> Result<(), Viola
     Err(Symptom::HistoryChanged.with(format!("it had the runs {before:?}, and now has {after:?}")))
 }
 
-/// Returns the ID of the last run, and those of the revisions, for each deployment in an output.
+/// Returns the run IDs of each deployment in an output, and of its revisions.
 fn last_runs(history: &Report) -> Vec<String> {
     let mut ids = Vec::new();
     for line in history.output.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {

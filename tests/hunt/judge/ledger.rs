@@ -104,7 +104,7 @@ impl Ledger {
         scope
     }
 
-    /// Returns an environment other than that of the job, which certainly has a deployment.
+    /// Returns an environment that certainly has a deployment, and is not the job's environment.
     pub(super) fn other_user(&self, id: &Id, job: &Job) -> Option<&Environment> {
         let own = job.environment()?;
         self.records.get(id)?.certainly_in.iter().find(|environment| *environment != own)

@@ -71,7 +71,7 @@ impl Stage<'_> {
         }
     }
 
-    /// Creates an account with its rights in those namespaces that exist, and returns its token.
+    /// Creates an account with its rights in the existing namespaces, and returns its token.
     async fn create_account(
         &self,
         api: &ClusterApi,

@@ -149,7 +149,7 @@ impl Log {
         &self.path
     }
 
-    /// Returns all events so far, except those that a caller removed from the list.
+    /// Returns all events so far, except the events that a caller removed from the list.
     pub(crate) fn read(&mut self) -> anyhow::Result<&mut Vec<Event>> {
         // The file is created with the first event.
         let Ok(mut file) = File::open(&self.path) else { return Ok(&mut self.events) };

@@ -45,7 +45,7 @@ pub(super) fn from_json<T: Message + Default>(name: &str, message: &Value) -> an
 
 pub(super) fn to_json(name: &str, message: &impl Message) -> Value {
     let dynamic = DynamicMessage::decode(descriptor(name), &message.encode_to_vec()[..]);
-    json!(dynamic.expect("the descriptor is that of the message"))
+    json!(dynamic.expect("the descriptor matches the message"))
 }
 
 fn descriptor(name: &str) -> MessageDescriptor {
