@@ -255,6 +255,15 @@ impl History {
         })
     }
 
+    /// Lets the current build carry out the requests of the previous release.
+    pub(crate) fn replace_previous_release(&mut self) {
+        for request in self.steps.iter_mut().flat_map(Step::requests_mut) {
+            if request.interface == Interface::PreviousRelease {
+                request.interface = Interface::Command;
+            }
+        }
+    }
+
     /// Returns the history with all requests that the API supports sent through this interface.
     pub(crate) fn through(&self, interface: Interface) -> Self {
         let mut history = self.clone();

@@ -108,7 +108,11 @@ async fn compare_interfaces(world: &World, history: &History) -> anyhow::Result<
 
 async fn play_once(world: &World, untagged: &History) -> anyhow::Result<Outcome> {
     let tag = world.new_tag();
-    let history = untagged.tagged(&tag)?;
+    let mut history = untagged.tagged(&tag)?;
+    if world.builds.previous.is_none() {
+        history.replace_previous_release();
+    }
+
     let stage = Stage::new(world, &tag, &history).await?;
 
     let mut player = Player {

@@ -31,10 +31,7 @@ impl Stage<'_> {
     ) -> anyhow::Result<Report> {
         let job = &request.job;
         let is_previous = request.interface == Interface::PreviousRelease;
-        let program = match &self.world.builds.previous {
-            Some(_) if is_previous => PREVIOUS_RELEASE,
-            _ => "switchyard",
-        };
+        let program = if is_previous { PREVIOUS_RELEASE } else { "switchyard" };
 
         let subcommand = match request.operation {
             Operation::Deploy => format!("deploy {}", self.input_arguments(job)?),
