@@ -86,7 +86,7 @@ impl<'a> Stage<'a> {
     ) -> anyhow::Result<Self> {
         let setup = history.setup.clone();
         let clusters = &world.clusters()[..if setup.has_two_clusters { 2 } else { 1 }];
-        let collector = if setup.is_traced { Some(Collector::start().await?) } else { None };
+        let collector = setup.is_traced.then(Collector::in_process).transpose()?;
 
         let mut stage = Self {
             world,

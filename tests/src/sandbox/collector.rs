@@ -50,6 +50,11 @@ impl Collector {
         if tools::are_pinned() {
             return Ok(Self(Kind::Jaeger(Jaeger::start().await?)));
         }
+        Self::in_process()
+    }
+
+    /// Starts a receiver in this process, even if the pinned programs are used.
+    pub fn in_process() -> anyhow::Result<Self> {
         let (grpc, grpc_listener) = listen()?;
         let (http, http_listener) = listen()?;
         let spans = Spans::default();
