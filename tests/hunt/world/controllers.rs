@@ -7,7 +7,7 @@ use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, WatchEvent, W
 use serde_json::{Value, json};
 use switchyard_tests::harness::{
     api::ClusterApi,
-    objects::{CRDS, PVC, path, text},
+    objects::{CRDS, PVC, owned_by, path, text},
     wait::eventually,
 };
 
@@ -103,14 +103,9 @@ pub(super) async fn operate_widgets(api: &ClusterApi) {
 }
 
 async fn create_or_adopt(api: &ClusterApi, widget: &Value, child: &Value) {
-    let owners = json!([{
-        "apiVersion": objects::WIDGETS,
-        "kind": "Widget",
-        "name": objects::name(widget),
-        "uid": uid(widget),
-    }]);
-    let mut child = objects::placed(child, text(&widget["metadata"]["namespace"]));
-    child["metadata"]["ownerReferences"] = owners.clone();
+    let child = objects::placed(child, text(&widget["metadata"]["namespace"]));
+    let child = owned_by(widget, &child);
+    let owners = &child["metadata"]["ownerReferences"];
 
     if api.restore(&child).await == Err(409) {
         api.patch(&child, &json!({"metadata": {"ownerReferences": owners}})).await.ok();
