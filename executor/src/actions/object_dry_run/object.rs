@@ -30,6 +30,7 @@ use crate::{
     kubernetes::objects::{
         Change,
         apply::{AppliedObject, DryRunApplied, OwnershipDiff, Patch, PatchOutcome, dry_run},
+        object,
     },
     policy::responses::{
         Failure, Reason,
@@ -40,6 +41,8 @@ use crate::{
 
 /// Namespace for such trials. Every cluster has it.
 const TRIED_IN: &str = "default";
+/// Name for such a trial if the name of the object is taken there.
+const SPARE_NAME: &str = "switchyard-dry-run";
 
 const WOULD_RECREATE: &str =
     "would recreate it: an immutable field changes, so it would be deleted and created again";
@@ -198,20 +201,29 @@ fn creates_namespace(task: &ObjectTask<'_>) -> bool {
 /// object itself is an error everywhere. Any other obstacle there proves nothing, and the result is
 /// `None`.
 async fn try_elsewhere(task: &ObjectTask<'_>) -> Option<PatchOutcome<DryRunApplied>> {
-    let mut manifest = task.parsed_manifest().await?;
-    manifest.get_mut("metadata")?.as_object_mut()?.insert("namespace".into(), TRIED_IN.into());
-    let subject = Subject { namespace: TRIED_IN, ..task.subject.clone() };
-    let patch = Patch { subject, manifest: manifest.to_string().into(), ..task.patch(false).await };
-    let PatchOutcome { result, mut warnings } =
-        dry_run(task.cluster, &patch, OwnershipDiff::Count, None, task.order.response_deadline)
-            .await;
-    let namespace = task.subject.namespace;
+    let Subject { namespace, name, .. } = task.subject;
+    let deadline = task.order.response_deadline;
+    let mut subject = Subject { namespace: TRIED_IN, ..task.subject.clone() };
+    let mut outcome = try_as(task, subject.clone()).await?;
+
+    // An object with this name there proves only that the name is valid.
+    let is_created =
+        outcome.result.as_ref().is_ok_and(|tried| tried.applied.change == Change::Created);
+    if !is_created
+        && let Ok(Some(_)) =
+            object::read_metadata_only(task.cluster, &subject, &task.resource, deadline).await
+    {
+        subject.name = SPARE_NAME;
+        outcome = try_as(task, subject).await?;
+    }
+
+    let PatchOutcome { result, mut warnings } = outcome;
     let result = match result {
-        // Another object with this name there would prove nothing about this one.
         Ok(mut tried) if tried.applied.change == Change::Created => {
             tried.applied.namespace = namespace.to_owned();
             if let Some(after) = &mut tried.after {
                 after["metadata"]["namespace"] = namespace.into();
+                after["metadata"]["name"] = name.into();
             }
             warnings.push(message!(
                 "tried in namespace {TRIED_IN}, because namespace {namespace} does not exist \
@@ -228,4 +240,19 @@ async fn try_elsewhere(task: &ObjectTask<'_>) -> Option<PatchOutcome<DryRunAppli
         Ok(_) | Err(_) => return None,
     };
     Some(PatchOutcome { result, warnings })
+}
+
+/// Tries the object with another namespace or name.
+async fn try_as(
+    task: &ObjectTask<'_>,
+    subject: Subject<'_>,
+) -> Option<PatchOutcome<DryRunApplied>> {
+    let mut manifest = task.parsed_manifest().await?;
+    let metadata = manifest.get_mut("metadata")?.as_object_mut()?;
+    metadata.insert("namespace".into(), subject.namespace.into());
+    metadata.insert("name".into(), subject.name.into());
+
+    let patch = Patch { subject, manifest: manifest.to_string().into(), ..task.patch(false).await };
+    let deadline = task.order.response_deadline;
+    Some(dry_run(task.cluster, &patch, OwnershipDiff::Count, None, deadline).await)
 }

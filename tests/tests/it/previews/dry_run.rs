@@ -95,7 +95,7 @@ async fn every_component_gets_a_result_and_nothing_changes() {
         (namespace.as_str(), Outcome::Succeeded),
         ("inside", Outcome::Succeeded),
         ("wrong", Outcome::Failed),
-        (taken.as_str(), Outcome::Indeterminate),
+        (taken.as_str(), Outcome::Succeeded),
         ("gadget", Outcome::Succeeded),
         ("broken", Outcome::Failed),
         ("behind", Outcome::Succeeded),
@@ -107,7 +107,7 @@ async fn every_component_gets_a_result_and_nothing_changes() {
     assert_eq!(outcome.results.len(), 11);
     let reported =
         |name: &str| outcome.target(name, "east").unwrap().error.clone().unwrap().message;
-    // An object whose namespace is in the design is tried in an existing one, unless that has an
+    // An object whose namespace is in the design is tried in an existing one, even if that has an
     // object with its name.
     let inside = outcome.target("inside", "east").unwrap();
     assert_eq!(
@@ -124,10 +124,11 @@ async fn every_component_gets_a_result_and_nothing_changes() {
         "{}",
         reported("wrong")
     );
-    assert!(
-        reported(&taken).contains(&format!("created by object {namespace}")),
-        "{}",
-        reported(&taken)
+    let namesake = outcome.target(&taken, "east").unwrap();
+    let object = namesake.object.as_ref().unwrap();
+    assert_eq!(
+        (namesake.change(), &object.namespace, &object.name),
+        (Change::Created, &namespace, &taken)
     );
     let gadget = outcome.target("gadget", "east").unwrap();
     let checked = format!("as checked against the schema of object gadgets.{group}");
