@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use switchyard_proto::v1;
-use switchyard_service::message;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -13,7 +12,6 @@ use super::{
     chart::ChartInstaller,
     contents::NewObjectContents,
     direct::DirectActions,
-    handover::NotAllowed,
     object_dry_run::{schema::CrdSchemas, try_object},
     prune::Pruner,
 };
@@ -34,18 +32,12 @@ pub(crate) struct DryRun {
     schemas: CrdSchemas,
     contents: NewObjectContents,
     charts: ChartInstaller,
-    /// Adapters that a run would not be allowed to call.
-    not_allowed: Vec<NotAllowed>,
 }
 
 impl DryRun {
-    pub(crate) fn new(
-        direct: DirectActions,
-        charts: ChartInstaller,
-        not_allowed: Vec<NotAllowed>,
-    ) -> Self {
+    pub(crate) fn new(direct: DirectActions, charts: ChartInstaller) -> Self {
         let contents = NewObjectContents::default();
-        Self { direct, schemas: CrdSchemas::default(), contents, charts, not_allowed }
+        Self { direct, schemas: CrdSchemas::default(), contents, charts }
     }
 
     /// Tries the object that the adapter would be asked to create or remove.
@@ -91,16 +83,7 @@ impl Actions for DryRun {
                 self.direct.predict((order.step, at), attempt.result.is_err());
                 attempt
             }
-            Work::Adapter(adapter) => {
-                let mut attempt = self.for_adapter(adapter, at, &order).await;
-                let address = crate::clients::adapter::address(&adapter.host, adapter.port.into());
-                let not_allowed =
-                    self.not_allowed.iter().find(|not_allowed| not_allowed.address == address);
-                attempt.warnings.extend(
-                    not_allowed.map(|refusal| message!("the run would be refused: {refusal}")),
-                );
-                attempt
-            }
+            Work::Adapter(adapter) => self.for_adapter(adapter, at, &order).await,
         };
         self.contents.add(&self.direct, at, &order, &mut attempt).await;
         self.direct.show((order.step, at), &mut attempt).await;

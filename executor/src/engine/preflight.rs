@@ -83,8 +83,6 @@ pub(super) struct PreflightResult {
     pub(super) sites: Arc<Clusters<ClusterHandle>>,
     /// The design's secrets, which must not appear in the run's results.
     pub(super) secrets: Arc<OfDesign>,
-    /// Adapters that a real run could not call; empty unless this is a dry run.
-    pub(super) not_allowed: Vec<handover::NotAllowed>,
 }
 
 /// Checks that began before there was a plan. The next run takes them over.
@@ -239,7 +237,7 @@ impl Preflight {
         let begun = std::mem::take(&mut self.begun);
         let not_allowed =
             handover::not_allowed(plan, access, &engine.adapter_allow, engine.callers.impersonates);
-        if plan.mode() == RunMode::Execute && !not_allowed.is_empty() {
+        if !plan.compares && !not_allowed.is_empty() {
             return Err(Error::AdaptersNotAllowed(not_allowed));
         }
         let secrets = Arc::new(plan.secrets());
@@ -255,7 +253,7 @@ impl Preflight {
             // A login may take minutes, and no run would follow it.
             () = engine.shutdown.draining() => return Err(Error::ShuttingDown),
         };
-        Ok(PreflightResult { sites: Arc::new(sites), secrets, not_allowed })
+        Ok(PreflightResult { sites: Arc::new(sites), secrets })
     }
 
     async fn check_place_of_revision(

@@ -74,7 +74,7 @@ impl RunTask {
     /// Starts the run, with the actions that its mode allows.
     pub(super) fn spawn(
         self,
-        PreflightResult { sites, not_allowed, .. }: PreflightResult,
+        PreflightResult { sites, .. }: PreflightResult,
         mut direct: DirectActions,
     ) {
         let engine = &self.engine;
@@ -95,7 +95,7 @@ impl RunTask {
         );
         match plan.mode() {
             RunMode::DryRun if plan.compares => self.spawn_with(&sites, Compare::new(direct)),
-            RunMode::DryRun => self.spawn_with(&sites, DryRun::new(direct, charts, not_allowed)),
+            RunMode::DryRun => self.spawn_with(&sites, DryRun::new(direct, charts)),
             RunMode::Execute => {
                 let adapters = engine.adapters.clone();
                 let run_id = self.run.id.clone();

@@ -6,14 +6,16 @@ use std::{
 };
 
 use switchyard_proto::v1::{
-    AdapterProtocol, CancelledBy, Outcome, PlanRequest, TargetResult, Verdict, plan_step,
+    AdapterProtocol, CancelledBy, Outcome, PlanRequest, Verdict, plan_step,
 };
+use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, TraceParent},
     harness::{
         clusters::SHOP,
         design::{Design, config_map},
+        outcomes::refused,
         request::with_step_timeout,
         services::{Services, log_with},
         wait::{LIMIT, SHORT_TIMEOUT, SHORT_TIMEOUT_MS, eventually},
@@ -376,20 +378,11 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
                 assert!(violation.description.contains(word), "{violation:?}");
             }
         }
-        let dry_run =
-            client.run(PlanRequest { dry_run: true, ..request.clone() }, vec![]).await.unwrap();
-        let targets = &dry_run.result("routes").unwrap().targets;
-        let warned = |target: &TargetResult| {
-            target.warnings.iter().any(|warning| warning.contains("the run would be refused"))
-        };
-        assert!(targets.len() == 2 && targets.iter().all(warned), "{targets:#?}");
+        let dry_run = client.run(PlanRequest { dry_run: true, ..request.clone() }, vec![]).await;
+        refused(&dry_run.unwrap_err(), ErrorReason::AdapterNotAllowed);
         assert!(listener.accept().is_err(), "nobody dialled");
         let seen = services.east().seen();
-        let asked = seen.iter().filter(|seen| seen.path.contains(&name) && seen.is_write());
-        assert!(
-            asked.clone().count() > 0
-                && asked.clone().all(|seen| seen.query.contains("dryRun=All"))
-        );
+        assert!(!seen.iter().any(|seen| seen.path.contains(&name) && seen.is_write()));
         // Credentials from the caller go wherever the caller wants.
         let sent = [("east", services.east()), ("west", services.west())]
             .map(|(name, cluster)| client::kubeconfig(name, cluster.kubeconfig().to_string()));
