@@ -340,6 +340,8 @@ pub(crate) struct UnitSuccess {
     recorded_use: bool,
     /// Whether the object was deleted and created again, or would be.
     pub(crate) recreated: bool,
+    /// Whether the object existed, and was not the deployment's own before this write.
+    is_adopted: bool,
     /// Evidence for the success.
     pub(crate) evidence: v1::Evidence,
 }

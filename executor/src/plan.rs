@@ -53,6 +53,8 @@ pub(crate) struct Plan {
     pub(crate) design: v1::DesignRef,
     /// Name of the instance; empty if the request named none.
     pub(crate) instance: String,
+    /// For a plan that has only a name: the namespace in which the clusters record its deployment.
+    pub(crate) recorded_namespace: Option<String>,
     /// Whether the design's id comes from the response that wraps the design. Earlier releases
     /// derived the id from the design's name instead.
     pub(crate) has_outer_id: bool,

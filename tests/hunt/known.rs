@@ -3,7 +3,7 @@
 
 use crate::{
     finding::Finding,
-    history::{Account, Edit, Event, HOME, Job, Operation, Request, Step, flag::Flag, objects},
+    history::{Edit, Event, Job, Operation, Request, Step, flag::Flag, objects},
     judge::Symptom,
 };
 
@@ -33,29 +33,6 @@ pub(crate) const FAULTS: &[KnownFault] = &[
             request(finding, |request| {
                 request.interface.is_api() && request.event().is_some_and(Event::is_kill)
             })
-        },
-    },
-    KnownFault {
-        description: "requests: a tenant can claim the default namespace of another team",
-        symptoms: &[
-            Symptom::ForeignDeleted,
-            Symptom::HistoryChanged,
-            Symptom::NotDeleted,
-            Symptom::Stuck,
-            Symptom::WrongVersion,
-        ],
-        applies: |finding| {
-            any_job(finding, |job| job.account == Account::Tenant && job.namespace() == HOME)
-        },
-    },
-    KnownFault {
-        description: "requests: an undeploy fails while another tenant uses the same name",
-        symptoms: &[Symptom::Stuck],
-        applies: |finding| {
-            request(finding, |request| request.operation == Operation::Undeploy)
-                && any_job(finding, |job| job.account == Account::Tenant)
-                && (complains(finding, "the search for left-overs")
-                    || complains(finding, "deployed there with"))
         },
     },
     KnownFault {

@@ -188,7 +188,8 @@ impl Deploy {
             }
             Err(verdict) => Box::pin(self.after_failure(task, verdict)).await,
         };
-        let result = result.map(|done| UnitSuccess { shared_with, recreated, ..done });
+        let is_adopted = unit.has_adopted();
+        let result = result.map(|done| UnitSuccess { shared_with, recreated, is_adopted, ..done });
         let changed = changed
             .filter(|change| *change != Change::Unchanged && result.is_err())
             .map(Into::into);

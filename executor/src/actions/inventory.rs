@@ -8,6 +8,7 @@ mod generated;
 mod items;
 pub(super) mod left_overs;
 pub(super) mod list;
+mod namesakes;
 pub(super) mod needs;
 pub(super) mod order;
 mod prove;
@@ -204,10 +205,15 @@ impl Inventory {
 
     async fn list(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> ClusterListings {
         let plan = &cx.plan;
-        let namespaces = &namespaces(cx, at);
-        let label = (DESIGN_LABEL, plan.design.id.as_str());
-        let query =
-            &Query { cluster: cx.cluster(at), label, namespaces, budget: &self.budget, deadline };
+        let SearchedNamespaces { required, optional } = SearchedNamespaces::of(cx, at);
+        let query = &Query {
+            cluster: cx.cluster(at),
+            label: (DESIGN_LABEL, plan.design.id.as_str()),
+            namespaces: &required,
+            optional_namespace: optional,
+            budget: &self.budget,
+            deadline,
+        };
         let mut requests = Vec::new();
         for (kind, steps) in self.kinds(plan, at) {
             requests.push(
@@ -383,17 +389,34 @@ fn wants_others(plan: &Plan) -> bool {
     plan.options.prune() != Prune::Never || plan.undeploys()
 }
 
-/// Returns the namespaces to list one by one if the credentials may not list all at once.
-fn namespaces(cx: &Context, at: ClusterIx) -> BTreeSet<String> {
-    let plan = &cx.plan;
-    let named = plan.objects_of(at).filter_map(|object| object.head.metadata.namespace.as_ref());
-    let mut namespaces: BTreeSet<_> = named.collect();
-    // The credentials of one namespace may not list `default`.
-    if namespaces.is_empty() || plan.options.default_namespace != "default" {
-        namespaces.insert(&plan.options.default_namespace);
+/// The namespaces to list one by one if the credentials may not list all at once.
+struct SearchedNamespaces<'a> {
+    /// The namespaces of the plan's objects, and those that the record names.
+    required: BTreeSet<String>,
+    /// A default namespace that nothing is known to use. A caller can send one without having any
+    /// rights there.
+    optional: Option<&'a str>,
+}
+
+impl<'a> SearchedNamespaces<'a> {
+    fn of(cx: &'a Context, at: ClusterIx) -> Self {
+        let cluster = cx.cluster(at);
+        let default = &cx.plan.options.default_namespace;
+        let of_objects = || cx.plan.objects_of(at).map(|object| &object.head.metadata.namespace);
+
+        let mut required: BTreeSet<_> = of_objects().flatten().collect();
+        // The credentials of one namespace may not list `default`.
+        let may_use_default = required.is_empty() || default != "default";
+        if may_use_default && of_objects().any(Option::is_none) {
+            required.insert(default);
+        }
+        required.extend(cluster.scope.get().into_iter().flatten());
+        required.extend(cluster.record.get().into_iter().flat_map(|record| &record.namespaces));
+        if required.is_empty() {
+            required.insert(default);
+        }
+
+        let optional = (may_use_default && !required.contains(default)).then_some(default.as_str());
+        Self { required: required.into_iter().cloned().collect(), optional }
     }
-    namespaces.extend(cx.cluster(at).scope.get().into_iter().flatten());
-    namespaces
-        .extend(cx.cluster(at).record.get().into_iter().flat_map(|record| &record.namespaces));
-    namespaces.into_iter().cloned().collect()
 }

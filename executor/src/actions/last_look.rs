@@ -240,6 +240,7 @@ impl LastLook<'_> {
             places.iter().map(|place| place.subject.namespace.to_owned()).collect();
         let label = (DESIGN_LABEL, self.cx.plan.design.id.as_str());
         let query = Query {
+            optional_namespace: None,
             cluster: self.cx.cluster(self.at),
             label,
             namespaces: &namespaces,

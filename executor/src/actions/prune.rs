@@ -73,7 +73,7 @@ impl<'a> Pruner<'a> {
     }
 
     /// Searches all clusters; `None` if the run is stopped meanwhile.
-    async fn search_all(&self) -> Option<Vec<(ClusterIx, &Dropped)>> {
+    async fn search_all(&self) -> Option<Vec<(ClusterIx, &'a Dropped)>> {
         let deadline = search_deadline(&self.cx.plan);
         let searches = self
             .cx
@@ -252,7 +252,9 @@ impl<'a> Pruner<'a> {
         let named = || all.iter().map(|(at, dropped)| (&plan.clusters[*at], dropped));
         let (elsewhere, about_elsewhere): (_, Vec<_>) = self.elsewhere(&all).into_iter().unzip();
         let of_copies = all.iter().map(|&(at, dropped)| {
-            dropped.objects.iter().filter(|object| self.is_of_a_namesake(at, object)).count()
+            let objects = dropped.objects.iter();
+            objects.filter(|object| self.is_of_a_namesake(at, object)).count()
+                + dropped.of_namesakes
         });
         let warnings = named().filter_map(|(name, dropped)| dropped.warning(name));
         let clusters_where = |is_true: fn(&Dropped) -> bool| {
@@ -302,24 +304,32 @@ impl<'a> Pruner<'a> {
     /// Returns the clusters on which an undeploy by name has found only what was deployed with
     /// another default namespace, each with a warning. The caller has most likely named the wrong
     /// one.
-    fn elsewhere(&self, all: &[(ClusterIx, &Dropped)]) -> Vec<(ClusterIx, UserMessage)> {
+    fn elsewhere(&self, all: &[(ClusterIx, &'a Dropped)]) -> Vec<(ClusterIx, UserMessage)> {
         let plan = &self.cx.plan;
-        let has_its_own = |&(at, dropped): &(ClusterIx, &Dropped)| {
+        let of_copies = |at: ClusterIx, dropped: &'a Dropped| {
+            let is_of_a_copy =
+                move |object: &&Labelled| self.cx.judge(at, None).is_of_another_copy(object.live());
+            dropped.objects.iter().filter(is_of_a_copy)
+        };
+        let has_its_own = |&(at, dropped): &(ClusterIx, &'a Dropped)| {
             let judge = self.cx.judge(at, None);
             // Only the record is left of the deployment, and the undeploy removes that.
             let has_only_a_record = self.cx.cluster(at).record.get().is_some()
-                && dropped.objects.iter().all(|object| self.is_of_a_namesake(at, object));
-            has_only_a_record
-                || dropped.objects.iter().any(|object| !judge.is_of_another_copy(object.live()))
+                && of_copies(at, dropped).all(|object| self.is_of_a_namesake(at, object));
+            has_only_a_record || dropped.objects.iter().any(|object| judge.is_own(object.live()))
         };
-        if !plan.removes_by_name() || all.iter().any(has_its_own) {
+        if !self.cx.plan.removes_by_name() || all.iter().any(has_its_own) {
             return Vec::new();
         }
 
         let mut elsewhere = Vec::new();
-        for &(at, dropped) in all.iter().filter(|(_, dropped)| !dropped.objects.is_empty()) {
+        for &(at, dropped) in all {
             let namespaces: BTreeSet<_> =
-                dropped.objects.iter().flat_map(|object| self.default_namespaces(object)).collect();
+                of_copies(at, dropped).flat_map(|object| self.default_namespaces(object)).collect();
+            if namespaces.is_empty() {
+                continue;
+            }
+
             let advice = self.deployed_with(&namespaces);
             let warning =
                 message!("nothing was deleted on cluster {}: {}", &plan.clusters[at], advice);

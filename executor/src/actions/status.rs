@@ -107,6 +107,7 @@ impl StatusReader<'_> {
     fn query<'a>(&'a self, design: &'a str, namespaces: &'a BTreeSet<String>) -> Query<'a> {
         let namespaces = if namespaces.is_empty() { self.fallback } else { namespaces };
         Query {
+            optional_namespace: None,
             cluster: self.cluster,
             label: (DESIGN_LABEL, design),
             namespaces,

@@ -74,6 +74,12 @@ pub(crate) enum Error {
     Overtaken { run_id: String, clusters: Vec<(String, String)> },
     #[error("several deployments have the name {name}; give one of their ids instead: {ids}")]
     AmbiguousName { name: String, ids: String },
+    #[error(
+        "several deployments have the name {name} and that namespace; give the namespace of one \
+         of them instead: {}",
+        namespaces.join(" or ")
+    )]
+    AmbiguousNamespace { name: String, namespaces: Vec<String> },
     /// What is wrong with a request that has been received in full.
     #[error(transparent)]
     Intake(#[from] intake::Error),
@@ -193,6 +199,8 @@ impl Error {
             Self::AmbiguousName { .. } => {
                 refusal(ErrorReason::PlanInvalid, &text).violation("header.design.name", &text)
             }
+            Self::AmbiguousNamespace { .. } => refusal(ErrorReason::PlanInvalid, &text)
+                .violation("header.options.default_namespace", &text),
             Self::Intake(error) => error.refusal(),
             Self::Changed(objects) | Self::NotAsPreviewed(objects) => objects
                 .iter()

@@ -670,6 +670,7 @@ impl Intake {
             compares: false,
             partial: header.partial,
             instance: header.instance,
+            recorded_namespace: None,
             has_outer_id: header.warnings.iter().any(|warning| warning.code == "OUTER_ID"),
             design: header.design.unwrap_or_default(),
             clusters: header.clusters.into(),

@@ -21,11 +21,11 @@ use crate::{
     actions::ClusterHandle,
     clients::user_agent,
     kubernetes::{
-        locks::{ForCluster, ForRun, Locks, MAX_QUOTED, witness::Closed},
+        locks::{Borrower, ForCluster, ForRun, Locks, MAX_QUOTED, witness::Closed},
         objects::{Cluster, lease::LastRun},
     },
     plan::{ClusterIx, Clusters, Plan, RunMode, kind},
-    policy::deployment::Deployment,
+    policy::deployment::{Deployment, objects},
 };
 
 /// Locks the design on its clusters. A run that writes nothing only reads what the Leases record.
@@ -41,6 +41,18 @@ pub(super) async fn lock(
     };
     let clusters: Clusters<_> = sites.iter().map(|site| site.cluster.clone()).collect();
     let is_whole = plan.deploys() && !plan.partial;
+    let mut loans = Vec::new();
+    for (at, cluster) in clusters.iter_enumerated().filter(|(_, cluster)| cluster.impersonates()) {
+        loans.push(async move {
+            let run = &deployments[at];
+            let objects = &objects::of_plan(plan, at);
+            locking
+                .lend(Borrower { cluster, run, objects, is_whole, compares: plan.compares })
+                .await;
+        });
+    }
+    join_all(loans).await;
+
     let kinds = |at| plan.kinds_on(at).collect();
     if plan.mode() == RunMode::DryRun {
         let design_history = locking

@@ -4,16 +4,16 @@
 //! where a cluster has confirmed that the author may write. Otherwise a paused rollout could block
 //! a team in whose namespace its author has no right at all.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
-use k8s_openapi::api::authorization::v1::ResourceAttributes;
-use tokio::time::Instant;
-
-use super::{error::Error, history::History, preflight::CHECK_TIMEOUT};
+use super::{error::Error, history::History, preflight::check_deadline};
 use crate::{
-    kubernetes::objects::{Cluster, rights},
+    kubernetes::objects::{
+        Cluster,
+        rights::{self, Samples},
+    },
     plan::Plan,
-    policy::deployment::{Deployment, describe},
+    policy::deployment::{Deployment, describe, objects},
     store::{self, tasks::StoredTask},
 };
 
@@ -111,36 +111,13 @@ pub(super) async fn extend(
 /// Reports whether the cluster confirms that the credentials could apply some object of the plan,
 /// or a ConfigMap, in a namespace.
 async fn may_write(plan: &Plan, cluster: &Cluster, namespace: &str) -> bool {
-    let heads = plan.objects().map(|object| &object.head);
-    // One object of each kind is asked about, with its name, since a role may be limited to the
-    // names that a team uses.
-    let mut names_by_kind: BTreeMap<_, _> = heads
-        .map(|head| ((&*head.api_version, head.group(), &*head.kind), &*head.metadata.name))
-        .collect();
-    // A plan may have only cluster-scoped objects, or components of adapters that describe no
-    // object.
-    names_by_kind.entry(("v1", "", "ConfigMap")).or_default();
-    let now = Instant::now();
-    let deadline = now + CHECK_TIMEOUT;
-    for ((api_version, group, kind), name) in names_by_kind {
-        let Ok(resource) = cluster.find(api_version, kind, now, deadline).await else { continue };
-        // A right to a cluster-scoped kind would be confirmed for every namespace.
-        if !resource.namespaced {
-            continue;
-        }
-        let apply = ResourceAttributes {
-            verb: Some("patch".into()),
-            group: Some(group.into()),
-            resource: Some(resource.plural.to_string()),
-            namespace: Some(namespace.into()),
-            name: Some(name.into()),
-            ..ResourceAttributes::default()
-        };
-        if rights::allow(cluster, apply, deadline).await == Some(true) {
-            return true;
-        }
-    }
-    false
+    let deadline = check_deadline();
+    let objects = objects::of_plan(plan, 0.into());
+    // A right to a cluster-scoped kind would be confirmed for every namespace.
+    let mut samples = Samples::of(cluster, &objects, namespace, deadline).await.namespaced;
+    samples.push(rights::config_maps(namespace));
+
+    rights::allow_any(cluster, &["patch"], &samples, deadline).await == Some(true)
 }
 
 fn in_rollout(id: String, run: &Deployment, cluster: &str) -> Error {

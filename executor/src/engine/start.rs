@@ -198,9 +198,12 @@ impl StartingRun {
         let Resumed { claim, earlier, stored, trace_id, cancel } = resumed;
         // The run was admitted when it began, so it goes on even if its caller has no free slot.
         self.slot = self.engine.callers.slot(self.preflight.caller.as_deref()).unwrap_or(None);
-        let plan = self.accepted.plan.clone();
+        let plan = &self.accepted.plan;
         self.preflight.may_give_up = plan.rolls_back() && plan.clusters.len() > 1;
         let checked = self.check().await?;
+        Box::pin(by_name::relocate(&self.engine, &mut self.accepted, &checked.sites)).await?;
+
+        let plan = self.accepted.plan.clone();
         let context = self.begin_context(&checked);
         self.lock(&checked, claim.stored.epoch).await?;
         let cancel = self.catch_up(&checked, &claim.history, cancel).await?;

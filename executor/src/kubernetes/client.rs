@@ -47,6 +47,7 @@ use switchyard_service::{
 use tokio::time::Instant;
 use tracing::{Span, field::Empty};
 
+pub(crate) use self::transport::AsExecutor;
 use self::{access::ClusterConfig, discovery::Discovery, fence::Fence, schemas::SchemaHashes};
 use crate::{
     mask::{OfCluster, OfDesign, Secrets, Unmasked},
@@ -450,6 +451,11 @@ impl Connection {
         self.fence.set(fence).expect("a run locks its clusters once");
     }
 
+    /// Reports whether requests are sent with the executor's credentials, as a caller.
+    pub(crate) fn impersonates(&self) -> bool {
+        self.cluster_config.caller.is_some()
+    }
+
     /// Reports whether the run has taken the design's Lease on the cluster.
     pub(crate) fn is_leased(&self) -> bool {
         self.fence.get().is_some()
@@ -519,15 +525,13 @@ impl Connection {
     }
 
     /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds
-    /// it. It is sent as the executor, because a caller without rights to Leases would run
-    /// unlocked.
+    /// it.
     pub(crate) async fn send_for_lock(
         &self,
-        mut request: Request<Body>,
+        request: Request<Body>,
         target: &RequestTarget<'_>,
         deadline: &mut Deadline,
     ) -> Result<Reply, NoResponse> {
-        request.extensions_mut().insert(transport::AsExecutor);
         self.repeat(request, target, deadline, RequestRole::OfLock, |_| ()).await
     }
 

@@ -10,6 +10,7 @@
 
 mod acquire;
 mod held;
+mod lending;
 pub(crate) mod record;
 pub(crate) mod witness;
 
@@ -32,6 +33,7 @@ use tokio::time::Duration;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
 
+pub(crate) use self::lending::Borrower;
 use self::{
     acquire::{Acquired, LeasePair, LockRequest},
     held::{Held, LeaseState},
@@ -342,6 +344,8 @@ impl Locking {
         run: &Deployment,
         cluster: &Cluster,
     ) -> Result<Lookup, RecordError> {
+        self.lend_after_run(run, cluster).await;
+
         let mut all = Vec::new();
         // Whether the last Lease is forbidden, the one beside the objects. That of the lock
         // namespace says nothing, since many teams may never read it.
@@ -377,6 +381,8 @@ impl Locking {
         run: &str,
         cluster: &Cluster,
     ) -> Result<(), RecordError> {
+        self.lend_after_run(deployment, cluster).await;
+
         let verify = |all: &mut [Deployment]| all.iter_mut().any(|recorded| recorded.verify(run));
         for claim in self.leases_of(deployment, run) {
             let written = claim.amend(cluster, verify).await;

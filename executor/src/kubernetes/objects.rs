@@ -42,12 +42,13 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use self::{
     ahead::PrefetchedCrds, deletions::DeletionWatches, dependents::DependentCache,
-    finalizing::Finalizing, names::DesignNameCache, pods::PodListCache, readiness::CrdHintsCache,
-    states::Watches, users::UserCache,
+    finalizing::Finalizing, lease::Loan, names::DesignNameCache, pods::PodListCache,
+    readiness::CrdHintsCache, states::Watches, users::UserCache,
 };
 use crate::{
     kubernetes::client::Connection,
@@ -80,6 +81,8 @@ pub(crate) struct Cluster {
     /// lock namespace, so that its only record is the Lease beside its objects. Such credentials
     /// can rarely search other namespaces, and do not need to.
     pub(crate) scope: OnceLock<BTreeSet<String>>,
+    /// `None` unless the run impersonates its caller.
+    pub(crate) loan: Mutex<Option<Loan>>,
     /// The record of the run's deployment, if the Leases have one.
     pub(crate) record: OnceLock<DeploymentRecord>,
     /// The default namespaces of the design's other copies, if the Leases record any.
@@ -92,8 +95,6 @@ pub(crate) struct DeploymentRecord {
     /// has deployed it.
     pub(crate) namespaces: BTreeSet<String>,
     pub(crate) acknowledged: Acknowledged,
-    /// Whether the design has copies in other namespaces.
-    pub(crate) has_copies: bool,
     pub(crate) fleet_name: String,
     /// Whether only some components were deployed or undeployed since the last run of all
     /// components.
@@ -148,6 +149,7 @@ impl Cluster {
             user: OnceCell::new(),
             names: DesignNameCache::default(),
             scope: OnceLock::new(),
+            loan: Mutex::default(),
             record: OnceLock::new(),
             copies: OnceLock::new(),
         }

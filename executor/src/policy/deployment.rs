@@ -6,6 +6,7 @@
 
 pub(crate) mod acknowledged;
 pub(crate) mod health;
+mod identity;
 pub(crate) mod images;
 pub(crate) mod objects;
 pub(crate) mod revisions;
@@ -20,6 +21,7 @@ use switchyard_proto::{
     v1::{self, DeploymentState},
 };
 
+pub(crate) use self::identity::{Ambiguous, merge, named, position};
 use self::{
     acknowledged::{Acknowledged, ComponentAcknowledgement},
     images::{RecordedImages, WorkloadsOfRun},
@@ -161,45 +163,6 @@ pub(crate) fn text(all: &[Deployment]) -> String {
     format!("[{}]", texts.join(","))
 }
 
-/// Returns the position of the deployment that a run works on. The default namespace tells copies
-/// apart, but it comes from each person's kubeconfig, and means nothing to a design whose objects
-/// name their namespace or have none.
-pub(crate) fn position(all: &[Deployment], run: &Deployment) -> Option<usize> {
-    all.iter()
-        .position(|deployment| {
-            deployment
-                .default_namespaces
-                .iter()
-                .any(|namespace| namespace == run.default_namespace())
-        })
-        .or_else(|| all.iter().position(|deployment| deployment.namespace == run.namespace))
-        .or_else(|| {
-            all.iter().position(|deployment| {
-                deployment.objects.is_some() && deployment.objects == run.objects
-            })
-        })
-        .or_else(|| all.iter().position(|deployment| deployment.namespace.is_empty()))
-}
-
-/// Adds the deployments of another Lease of the design.
-pub(crate) fn merge(all: &mut Vec<Deployment>, more: Vec<Deployment>) {
-    for other in more {
-        match position(all, &other) {
-            Some(ix) if all[ix].namespace.is_empty() || all[ix].serial < other.serial => {
-                all[ix] = other
-            }
-            // Another team's run has noted this deployment's run while it was still open. The open
-            // run has then recorded its end only in the Lease beside its objects.
-            Some(ix) if all[ix].run == other.run && all[ix].state == DeploymentState::Unknown => {
-                all[ix] = other
-            }
-            Some(_) => {}
-            None if other.namespace.is_empty() && !all.is_empty() => {}
-            None => all.push(other),
-        }
-    }
-}
-
 /// Adds a run that has not recorded its end, or a run of an earlier release, which does not say to
 /// which copy it went.
 pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeploys: bool) {
@@ -253,7 +216,8 @@ impl Deployment {
             .design_of(at)
             .filter_map(|work| work.object_or_hook()?.head.metadata.namespace.as_ref());
         let DeployedVersion { of_design, of_application } = &plan.versions[at];
-        let namespace = plan.home_of_hooks(at).unwrap_or(default).to_owned();
+        let recorded = plan.recorded_namespace.as_deref();
+        let namespace = recorded.or(plan.home_of_hooks(at)).unwrap_or(default).to_owned();
 
         Self {
             design: plan.design_key().to_owned(),
@@ -281,6 +245,11 @@ impl Deployment {
         self.default_namespaces.last().map_or("", String::as_str)
     }
 
+    /// Reports whether a run with this default namespace has deployed it.
+    pub(crate) fn has_default(&self, namespace: &str) -> bool {
+        self.default_namespaces.iter().any(|default| default == namespace)
+    }
+
     pub(crate) fn matches(&self, filter: &v1::DeploymentFilter) -> bool {
         let v1::DeploymentFilter { name, instance, namespace, labels, .. } = filter;
         // Earlier releases have recorded only the id, which may be derived from the name.
@@ -295,7 +264,7 @@ impl Deployment {
             && (namespace.is_empty()
                 || self.namespace.is_empty()
                 || self.namespace == *namespace
-                || self.default_namespaces.contains(namespace))
+                || self.has_default(namespace))
             && labels.iter().all(|(key, value)| self.labels.get(key) == Some(value))
     }
 

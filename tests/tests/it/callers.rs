@@ -10,6 +10,7 @@ mod impersonate;
 mod other_users;
 mod permissions;
 mod raw_calls;
+mod records;
 mod reservations;
 mod rollouts;
 mod rpc_permissions;

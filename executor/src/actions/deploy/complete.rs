@@ -50,7 +50,7 @@ pub(super) async fn apply(
     let change = applied.change;
     let only_records = applied.only_records;
     let completed = async {
-        let applied = complete_records(task, applied, warnings).await?;
+        let applied = complete_records(task, unit, applied, warnings).await?;
         let applied = settle_with_others(task, applied, warnings).await?;
         Ok(AppliedObject { only_records: only_records || applied.only_records, ..applied })
     };
@@ -91,6 +91,7 @@ async fn has_changed_only_annotations(task: &ObjectTask<'_>, applied: &AppliedOb
 /// Completes the tracking annotation and the field managers of the design.
 async fn complete_records(
     task: &ObjectTask<'_>,
+    unit: &DeployUnit,
     mut applied: AppliedObject,
     warnings: &mut Vec<UserMessage>,
 ) -> Result<AppliedObject, Verdict> {
@@ -106,7 +107,11 @@ async fn complete_records(
             apply::before(cluster, subject, resource, &applied, order.response_deadline).await
         && is_labelled(task.object)
     {
-        if task.owner(&before) == Owner::Nobody {
+        let owner = task.owner(&before);
+        if owner != Owner::Ours {
+            unit.adopt();
+        }
+        if owner == Owner::Nobody {
             warnings.push(adoption::warning(Permission::Granted));
         }
         let wanted = task.tracking_after(task.tracking_in(&before).as_ref());

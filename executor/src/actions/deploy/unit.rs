@@ -21,6 +21,7 @@ const DELETED: &str =
 #[derive(Default)]
 pub(super) struct DeployUnit {
     is_touched: AtomicBool,
+    has_adopted: AtomicBool,
     earlier: Mutex<Option<EarlierWrite>>,
 }
 
@@ -42,6 +43,15 @@ impl DeployUnit {
 
     pub(super) fn is_touched(&self) -> bool {
         self.is_touched.load(Ordering::Relaxed)
+    }
+
+    /// Records that the object was not the deployment's own before the step wrote it.
+    pub(super) fn adopt(&self) {
+        self.has_adopted.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_adopted(&self) -> bool {
+        self.has_adopted.load(Ordering::Relaxed)
     }
 
     /// Records a change by an attempt that then failed. The first one counts.

@@ -28,16 +28,15 @@ use switchyard_service::{
 use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
-    ClusterListings, Inventory,
+    ClusterListings, Inventory, SearchedNamespaces,
     list::{Labelled, Query},
-    namespaces, needs,
+    namesakes, needs,
 };
 use crate::{
     actions::{AttemptResult, LeftOver, context::Context},
     kubernetes::{
         locks::DesignHistory,
         objects::{
-            DeploymentRecord,
             dependents::DependentSearch,
             lease::KindInventory,
             listing::{self, ListError},
@@ -77,6 +76,8 @@ pub(in crate::actions) struct LeftOverSearches {
 #[derive(Default)]
 pub(in crate::actions) struct Dropped {
     pub(in crate::actions) objects: Vec<Labelled>,
+    /// Number of further objects, which the record of another deployment of this name has.
+    pub(in crate::actions) of_namesakes: usize,
     /// Uids of those that have been reported.
     pub(in crate::actions) reported: Mutex<HashSet<String>>,
     /// What the Lease should record from now on.
@@ -85,7 +86,7 @@ pub(in crate::actions) struct Dropped {
     pub(in crate::actions) token: OnceCell<String>,
     /// Whether the design may have more objects, as far as the Lease and the lists can tell.
     pub(in crate::actions) is_unproven: bool,
-    /// Whether a prune failed to list a kind that the design has had.
+    /// Whether a prune failed to list a kind that the design has had, or to read a record.
     pub(in crate::actions) has_failed: bool,
     /// The kinds that may have more, by cause.
     gaps: BTreeMap<UserMessage, Vec<String>>,
@@ -122,6 +123,7 @@ impl LeftOverSearches {
         let was_ours = done.is_none_or(|done| {
             matches!(done.change, Change::Configured | Change::Unchanged)
                 && done.shared_with.is_none()
+                && !done.is_adopted
         });
         if was_ours && !kind::is_protected(&object.api_version, &object.kind, &object.name) {
             self.has_met[at].store(true, Ordering::Relaxed);
@@ -156,6 +158,15 @@ impl Dropped {
         let kinds = self.gaps.entry(cause.into()).or_default();
         if !kinds.iter().any(|known| known == kind) {
             kinds.push(kind.to_owned());
+        }
+    }
+
+    /// Keeps a prune from deleting anything, because the search has failed.
+    fn fail(&mut self, cx: &Context, at: ClusterIx, why: &str) {
+        if cx.plan.prunes() {
+            let why = format!("{why}; run again");
+            cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
+            self.has_failed = true;
         }
     }
 
@@ -235,6 +246,17 @@ impl LeftOverSearch<'_> {
         dropped.objects.retain(|object| {
             is_left_over(cx, at, object.live()) && uids.insert(object.metadata.uid.clone())
         });
+        match namesakes::remove(cx, at, &mut dropped.objects).boxed().await {
+            Ok(number) => dropped.of_namesakes = number,
+            Err(why) => {
+                dropped.gap("Lease", why);
+                dropped.fail(
+                    cx,
+                    at,
+                    "the Lease of another deployment of this name could not be read",
+                );
+            }
+        }
         dropped.objects.sort_by_cached_key(|object| object.live().address());
         if searches_all {
             dropped.objects.iter().for_each(|object| {
@@ -273,7 +295,8 @@ impl LeftOverSearch<'_> {
 
         let cluster = cx.cluster(at);
         let users = UserSearch::new(cluster, cx.judge(at, None), deadline);
-        let searches = namespaces(cx, at).into_iter().take(AT_ONCE).map(|namespace| async move {
+        let namespaces = SearchedNamespaces::of(cx, at).required;
+        let searches = namespaces.into_iter().take(AT_ONCE).map(|namespace| async move {
             let dependents = cluster.dependents(DependentSearch::new("v1", &namespace), deadline);
             let users = has_users.then(|| users.prefetch(&namespace, has_secrets));
             drop(join(dependents, OptionFuture::from(users)).await);
@@ -308,17 +331,22 @@ impl LeftOverSearch<'_> {
         let owns = (DESIGN_LABEL, cx.plan.design.id.as_str());
         let uses = (user.as_str(), "true");
         // The record names the namespaces of the objects, and what the credentials may not list is
-        // not theirs. It may lack some if a Lease was lost. An undeploy has to know of copies too,
-        // since it would delete the Lease that records them.
+        // not theirs. It may lack some if a Lease was lost. An impersonated caller has the Lease in
+        // the lock namespace only through the executor, so that says nothing about their rights.
         let is_lost = matches!(
             inventory.design_history(at),
             Some(DesignHistory::Kinds(recorded)) if recorded.is_complete == Some(false),
         );
-        let misses_copies = |record: &DeploymentRecord| record.has_copies && cx.plan.undeploys();
-        let is_enough =
-            |record: &DeploymentRecord| !record.namespaces.is_empty() && !misses_copies(record);
-        let is_scoped = cx.cluster(at).scope.get().is_some()
-            || (!is_lost && cx.cluster(at).record.get().is_some_and(is_enough));
+        let has_history = matches!(
+            inventory.design_history(at),
+            Some(DesignHistory::Kinds(_) | DesignHistory::Nothing),
+        );
+        let cluster = cx.cluster(at);
+        let has_namespaces =
+            cluster.record.get().is_some_and(|record| !record.namespaces.is_empty());
+        let is_scoped = cluster.scope.get().is_some()
+            || (cluster.impersonates() && has_history)
+            || (has_namespaces && !is_lost);
         let judged = |kind: &(String, String), result: Result<bool, ListError>| match result {
             Err(ListError::Forbidden(_)) if is_scoped && !lists.kinds.contains_key(kind) => {
                 Ok(true)
@@ -336,13 +364,20 @@ impl LeftOverSearch<'_> {
         if with_shared {
             wanted.extend(lists.kinds.keys().chain(unrecorded).map(|kind| (kind, uses)));
         }
-        let cluster = cx.cluster(at);
-        let namespaces = &namespaces(cx, at);
+        let SearchedNamespaces { required, optional } = SearchedNamespaces::of(cx, at);
         let budget = &inventory.budget;
         let requests: Vec<_> = wanted
             .iter()
             .map(|&(kind, label)| {
-                Query { cluster, label, namespaces, budget, deadline }.labelled(kind).boxed()
+                let query = Query {
+                    cluster,
+                    label,
+                    namespaces: &required,
+                    optional_namespace: optional,
+                    budget,
+                    deadline,
+                };
+                query.labelled(kind).boxed()
             })
             .collect();
         let results: Vec<_> = stream::iter(requests).buffered(AT_ONCE).collect().await;
@@ -352,16 +387,9 @@ impl LeftOverSearch<'_> {
                 dropped.objects.extend(list.kept);
                 list.of_all_namespaces
             });
-            if matches!(result, Err(ListError::Failed(_)))
-                && lists.kinds.contains_key(kind)
-                && cx.plan.prunes()
-            {
-                let why = format!(
-                    "objects of kind {} could not be listed and may need it; run again",
-                    kind.1
-                );
-                cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
-                dropped.has_failed = true;
+            if matches!(result, Err(ListError::Failed(_))) && lists.kinds.contains_key(kind) {
+                let why = format!("objects of kind {} could not be listed and may need it", kind.1);
+                dropped.fail(cx, at, &why);
             }
             dropped.listed(&kind.1, lists.kinds.contains_key(kind), &judged(kind, result));
         }

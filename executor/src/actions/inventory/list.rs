@@ -30,6 +30,8 @@ pub(in crate::actions) struct Query<'a> {
     pub(in crate::actions) label: (&'a str, &'a str),
     /// Namespaces to list one by one if the credentials may not list all at once.
     pub(in crate::actions) namespaces: &'a BTreeSet<String>,
+    /// A further namespace, which is left out if the credentials may not list it.
+    pub(in crate::actions) optional_namespace: Option<&'a str>,
     /// Budget that pages count against while they are read.
     pub(in crate::actions) budget: &'a Budget,
     pub(in crate::actions) deadline: Instant,
@@ -79,13 +81,14 @@ impl Query<'_> {
         metadata_only: bool,
         keep: impl FnMut(&str) -> Option<T>,
     ) -> Result<KindListing<T>, ListError> {
-        let Self { cluster, label, namespaces, budget, deadline } = *self;
+        let Self { cluster, label, namespaces, optional_namespace, budget, deadline } = *self;
         let wanted = holdings::ObjectQuery {
             label,
             api_version,
             kind,
             resource: resource.clone(),
             namespaces,
+            optional_namespace,
             metadata_only,
         };
         holdings::objects(cluster, &wanted, budget, deadline, keep).await

@@ -76,17 +76,21 @@ fn compare_copies(cx: &Context, at: ClusterIx, lists: &ClusterListings, left_ove
     let dropped = left_overs.iter().filter_map(|left| {
         let defaults = Tracking::of(&cx.plan.design.id, &left.metadata, &left.live().address())?
             .default_namespaces;
+        // An undeploy by name stands for the objects that were deployed with its default namespace.
+        let is_planned =
+            cx.plan.removes_by_name() && defaults.contains(&cx.plan.options.default_namespace);
         let is_elsewhere = cx.state.planned_elsewhere(at, left.live()).is_some();
         Some(ExistingObject {
             namespace: &left.metadata.namespace,
             defaults,
-            is_planned: false,
+            is_planned,
             is_elsewhere,
         })
     });
     let found: Vec<_> =
         planned.chain(dropped).filter(|object| !object.namespace.is_empty()).collect();
-    cx.state.compare_copies(at, &namespaces.collect(), &found);
+    let of_objects = found.iter().filter(|object| object.is_planned).map(|object| object.namespace);
+    cx.state.compare_copies(at, &namespaces.chain(of_objects).collect(), &found);
 }
 
 /// Records what the objects of the plan need, also those that a dry run has not created.

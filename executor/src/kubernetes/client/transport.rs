@@ -57,7 +57,7 @@ type Layered = BoxCloneSyncService<Request<Body>, Response<Incoming>, BoxError>;
 
 /// Extension of a request that is sent as the executor, even if all others act as a caller.
 #[derive(Clone, Copy)]
-pub(super) struct AsExecutor;
+pub(crate) struct AsExecutor;
 
 impl Client {
     /// Sends one request.

@@ -68,18 +68,14 @@ pub(super) fn read<'a>(
     cluster
         .copies
         .get_or_init(|| copies.flat_map(|copy| copy.default_namespaces.clone()).collect());
-    if let Some(Deployment { namespaces, acknowledged, fleet_name, partial, run, state, .. }) =
-        &former
-    {
-        let is_undeployed = *state == DeploymentState::Undeployed;
-        let has_copies = others.iter().any(|other| !other.is_removed);
+    if let Some(former) = &former {
+        let is_undeployed = former.state == DeploymentState::Undeployed;
         cluster.record.get_or_init(|| DeploymentRecord {
-            namespaces: namespaces.clone(),
-            acknowledged: acknowledged.clone(),
-            has_copies,
-            fleet_name: if is_undeployed { String::new() } else { fleet_name.clone() },
-            partial: *partial,
-            run: run.clone(),
+            namespaces: former.namespaces.clone(),
+            acknowledged: former.acknowledged.clone(),
+            fleet_name: if is_undeployed { String::new() } else { former.fleet_name.clone() },
+            partial: former.partial,
+            run: former.run.clone(),
         });
     }
     (former, others)

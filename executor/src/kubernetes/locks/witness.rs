@@ -90,10 +90,7 @@ pub(super) fn is_elsewhere(lease: &HeldLease, run: &Deployment) -> bool {
         .map(|position| &lease.deployments[position]);
     [other].into_iter().chain(recorded).all(|deployment| {
         !deployment.namespaces.contains(&run.namespace)
-            && !deployment
-                .default_namespaces
-                .iter()
-                .any(|namespace| namespace == run.default_namespace())
+            && !deployment.has_default(run.default_namespace())
     })
 }
 

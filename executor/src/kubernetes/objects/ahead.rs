@@ -54,6 +54,7 @@ pub(crate) async fn list(
     deadline: Instant,
 ) -> Option<CrdList> {
     let wanted = holdings::ObjectQuery {
+        optional_namespace: None,
         label: (DESIGN_LABEL, design_id),
         api_version: API_VERSION,
         kind: KIND,

@@ -24,6 +24,8 @@ pub(crate) struct ObjectQuery<'a> {
     pub(crate) resource: Resource,
     /// Namespaces to list one by one if the credentials may not list all namespaces.
     pub(crate) namespaces: &'a BTreeSet<String>,
+    /// A further namespace, which is left out if the credentials may not list it.
+    pub(crate) optional_namespace: Option<&'a str>,
     /// Lists only the metadata of the objects.
     pub(crate) metadata_only: bool,
 }
@@ -48,7 +50,15 @@ pub(crate) async fn objects<T>(
     deadline: Instant,
     mut keep: impl FnMut(&str) -> Option<T>,
 ) -> Result<KindListing<T>, ListError> {
-    let ObjectQuery { label, api_version, kind, resource, namespaces, metadata_only } = wanted;
+    let ObjectQuery {
+        label,
+        api_version,
+        kind,
+        resource,
+        namespaces,
+        optional_namespace,
+        metadata_only,
+    } = wanted;
     let kind = Kind {
         api_version: (*api_version).into(),
         kind: (*kind).into(),
@@ -74,6 +84,12 @@ pub(crate) async fn objects<T>(
             let mut kept = Vec::new();
             for namespace in *namespaces {
                 kept.extend(list(namespace).await?);
+            }
+            if let Some(namespace) = optional_namespace {
+                match list(namespace).await {
+                    Err(ListError::Forbidden(_)) => {}
+                    more => kept.extend(more?),
+                }
             }
             Ok(KindListing { kept, of_all_namespaces: false })
         }

@@ -12,7 +12,11 @@
 pub(crate) mod list;
 pub(crate) mod record;
 
-use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::SystemTime,
+};
 
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
@@ -27,7 +31,7 @@ use self::record::{DEPLOYMENTS, HOOKS, KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFO
 pub(crate) use self::record::{KindInventory, Kinds, LastRun};
 use super::{Cluster, object};
 use crate::{
-    kubernetes::client::{Deadline, Reply, discovery::Resource},
+    kubernetes::client::{AsExecutor, Deadline, Reply, discovery::Resource},
     policy::{
         deletion::hook::BESIDE_OBJECTS,
         deployment::{self, Deployment},
@@ -114,6 +118,14 @@ pub(crate) struct LeaseRecord {
     pub(crate) is_beside: bool,
     /// The deployments as the run leaves them, as text. Set when the run has ended.
     pub(crate) deployments: Option<String>,
+}
+
+/// The Leases of a design that the executor uses under its own name, for a caller that it
+/// impersonates.
+pub(crate) struct Loan {
+    pub(crate) lease_name: String,
+    /// The namespaces of these Leases, or the reason why they are unknown.
+    pub(crate) namespaces: Result<BTreeSet<String>, String>,
 }
 
 /// State of the run when its Lease is released.
@@ -570,6 +582,17 @@ impl LeaseClaim {
         Subject::new(&cluster.name, API_VERSION, "Lease", &self.namespace, &self.name)
     }
 
+    /// Reports whether the executor sends the requests for this Lease under its own name.
+    fn is_lent(&self, cluster: &Cluster) -> Result<bool, Error> {
+        match &*cluster.loan.lock() {
+            Some(Loan { lease_name, namespaces }) if *lease_name == self.name => match namespaces {
+                Ok(namespaces) => Ok(namespaces.contains(&self.namespace)),
+                Err(why) => Err(Error::Failed(why.clone())),
+            },
+            _ => Ok(true),
+        }
+    }
+
     async fn send(
         &self,
         cluster: &Cluster,
@@ -594,13 +617,17 @@ impl LeaseClaim {
             uri.push_str(&format!("?fieldManager=switchyard-{}", self.holder));
         }
 
-        let request = Request::builder()
+        let mut request = Request::builder()
             .method(method)
             .uri(uri)
             .header(header::CONTENT_TYPE, content)
             .header(header::ACCEPT, "application/json")
             .body(Body::from(body.into_bytes()))
             .map_err(|error| Error::Failed(error.to_string()))?;
+
+        if self.is_lent(cluster)? {
+            request.extensions_mut().insert(AsExecutor);
+        }
 
         let target = object::target(method_name, &subject, &resource, 1);
         cluster

@@ -1,5 +1,5 @@
-//! The names of other deployments, for messages. Objects have only the id of their design, so the
-//! name is read from its Lease.
+//! Reads the Leases of other deployments: their names for messages, since objects have only the id
+//! of their design, and the records of namesakes.
 
 use std::{
     collections::HashMap,
@@ -13,7 +13,10 @@ use super::{
     Cluster,
     lease::{self, LeaseClaim},
 };
-use crate::policy::{deployment::describe, responses::capped};
+use crate::policy::{
+    deployment::{Deployment, describe},
+    responses::capped,
+};
 
 /// The names that a run has read.
 #[derive(Default)]
@@ -35,6 +38,24 @@ impl Cluster {
             })
         });
         named.await.clone()
+    }
+
+    /// Returns the deployment of a design whose Lease is in this namespace. A Lease that the
+    /// credentials may not read counts as absent.
+    pub(crate) async fn recorded_in(
+        &self,
+        design: &str,
+        namespace: &str,
+    ) -> Result<Option<Deployment>, String> {
+        let Some(claim) = self.names.claim.get() else { return Ok(None) };
+        let claim = LeaseClaim { name: lease::name_of(design), ..claim.beside(namespace) };
+
+        let all = match claim.read(self).await {
+            Ok(Some(lease)) => lease.deployments_before(design, ""),
+            Err(lease::Error::Failed(why)) => return Err(why),
+            Ok(None) | Err(_) => Vec::new(),
+        };
+        Ok(all.into_iter().find(|found| found.namespace == namespace && !found.is_removed))
     }
 
     /// Reads the name of a deployment from its Lease in the lock namespace, or else in `namespace`.

@@ -94,6 +94,16 @@ impl DeletionJudge<'_> {
         )
     }
 
+    /// Reports whether the run's own deployment has applied the object. An adapter or an operator
+    /// may have copied its label to others.
+    pub(crate) fn is_own(&self, object: Live<'_>) -> bool {
+        use KeepReason::{Copy, NotOurs, OtherInstance};
+        !matches!(
+            self.decide(object),
+            DeletionDecision::Keep(KeepDecision { reason: OtherInstance | NotOurs | Copy, .. })
+        )
+    }
+
     pub(crate) fn decide(&self, object: Live<'_>) -> DeletionDecision {
         let DeletionState { plan, instance, .. } = self.state;
         let clusters = self.state.lock();

@@ -17,7 +17,7 @@ const MOST_UNPACKED: usize = 8 * 1024 * 1024;
 #[serde(transparent)]
 pub(crate) struct CompressedObjectList(String);
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct RecordedObject {
     pub(crate) kind: String,
     pub(crate) api_version: String,

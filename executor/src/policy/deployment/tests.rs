@@ -150,6 +150,34 @@ fn copies_are_told_apart_and_one_deployment_is_found_from_any_context() {
 }
 
 #[test]
+fn teams_that_send_one_default_namespace_keep_their_records() {
+    let teams = [run("default", "a", ""), run("default", "b", ""), run("default", "c", "")];
+    let mut all = Vec::new();
+    for (serial, team) in (1..).zip(&teams) {
+        merge(&mut all, vec![Deployment { serial, ..team.clone() }]);
+    }
+
+    for (ix, team) in teams.iter().enumerate() {
+        assert_eq!(position(&all, team), Some(ix));
+    }
+    assert_eq!(named(&all, "default"), Err(Ambiguous(["a", "b", "c"].map(String::from).into())));
+}
+
+#[test]
+fn request_names_a_deployment_by_its_namespace_or_by_a_default_namespace() {
+    let all =
+        [run("ada", "shop", ""), run("prod", "prod", ""), run("prod", "x", ""), run("x", "y", "")];
+    let namespace_of =
+        |requested| named(&all, requested).map(|found| found.map(|found| found.namespace.as_str()));
+
+    assert_eq!(namespace_of("shop"), Ok(Some("shop")));
+    assert_eq!(namespace_of("ada"), Ok(Some("shop")));
+    assert_eq!(namespace_of("prod"), Ok(Some("prod")));
+    assert_eq!(namespace_of("new"), Ok(None));
+    assert_eq!(namespace_of("x"), Err(Ambiguous(vec!["y".into()])));
+}
+
+#[test]
 fn undeploy_removes_the_record_only_if_nothing_of_it_stays() {
     let former = history(&[("a", DeploymentState::Deployed)]);
     let undeploy = |default: &str, partial, left| {

@@ -143,6 +143,7 @@ fn plan(text: &str) -> Arc<Plan> {
         versions: vec![DeployedVersion::default(); 2].into(),
         adapters: Vec::new().into(),
         instance: String::new(),
+        recorded_namespace: None,
         has_outer_id: false,
         sources: Default::default(),
         names_charts: false,

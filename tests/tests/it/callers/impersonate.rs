@@ -187,6 +187,13 @@ async fn audit_log_names_the_caller_and_for_leases_the_executor(
                 "tokenreviews" | "subjectaccessreviews" | "selfsubjectrulesreviews"
             )
         });
+        // The executor has no rights to Leases in the team's namespace, so the caller's are tried.
+        let is_in_team =
+            event.object.as_ref().is_some_and(|object| object.namespace == team.namespace);
+        if lease(event).is_some() && is_in_team {
+            assert_eq!(event.code(), 403, "{event:?}");
+            continue;
+        }
         let wanted = (!is_review && lease(event).is_none()).then_some(&*team.name);
         assert_eq!(acted_as(event), wanted, "{event:?}");
     }

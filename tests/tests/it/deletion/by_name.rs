@@ -8,11 +8,12 @@ use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Gate, Rule},
     harness::{
+        objects::{config_map, with},
         outcomes::left_overs,
         request::with_options,
         testbed::{
             Testbed,
-            runs::{by_name, deployments, request},
+            runs::{by_name, deployments, execute, request},
         },
         wait::within,
     },
@@ -66,10 +67,7 @@ async fn name_of_two_designs_undeploys_neither() {
     testbed.run_design(design(&testbed, &ID.replace('0', "f"), "b")).await;
 
     let plan = client::plan_in_process(by_name(&testbed, "My Shop")).await.unwrap();
-    let status =
-        switchyard_tests::harness::testbed::runs::execute(&testbed, plan.into_parts().collect())
-            .await
-            .unwrap_err();
+    let status = execute(&testbed, plan.into_parts().collect()).await.unwrap_err();
 
     assert!(status.message().contains(ID), "{status:?}");
     assert!(exists(&testbed, "a") && exists(&testbed, "b"));
@@ -103,6 +101,114 @@ async fn undeployed_is_said_only_if_nothing_can_be_left() {
     assert!(blind.verdict() == Verdict::Partial && exists(&testbed, "a"));
 }
 
+/// Returns a request for a ConfigMap that names its namespace.
+fn naming_namespace(testbed: &Testbed, namespace: &str, default_namespace: &str) -> PlanRequest {
+    let manifest = config_map(namespace, "a").to_string();
+    let request =
+        PlanRequest { name: testbed.namespace.clone(), ..client::deploy(manifest, &["east"]) };
+    in_namespace(request, default_namespace)
+}
+
+fn undeploy_on_east(testbed: &Testbed, namespace: &str) -> PlanRequest {
+    let request =
+        PlanRequest { clusters: vec!["east".into()], ..by_name(testbed, &testbed.namespace) };
+    in_namespace(request, namespace)
+}
+
+#[tokio::test(start_paused = true)]
+async fn deployment_is_undeployed_with_the_namespace_that_list_shows() {
+    let testbed = Testbed::in_memory().await;
+    let home = &*testbed.namespace;
+
+    for defaults in [&["default"][..], &["ada", "bob"], &["default", home], &[home, "default"]] {
+        for default in defaults {
+            testbed.run_design(naming_namespace(&testbed, home, default)).await;
+        }
+        let listed = deployments(&testbed, "").await;
+        assert_eq!(listed.iter().map(|found| &found.namespace).collect::<Vec<_>>(), [home]);
+
+        let outcome = testbed.run_design(undeploy_on_east(&testbed, home)).await;
+
+        assert_eq!(ending(&outcome), (Verdict::Succeeded, DeploymentState::Undeployed));
+        assert!(!exists(&testbed, "a"), "{defaults:?}");
+        assert!(deployments(&testbed, "").await.is_empty(), "{defaults:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn object_that_has_inherited_the_label_does_not_hide_a_wrong_namespace() {
+    let testbed = Testbed::in_memory().await;
+    testbed.run_design(naming_namespace(&testbed, &testbed.namespace, "default")).await;
+    let design = &deployments(&testbed, "").await[0].design_id;
+    let labels = json!({"design.meshery.io/id": design});
+    let inherited = with(&config_map(&testbed.namespace, "made"), "metadata labels", labels);
+    testbed.east.api().create_as("operator", &inherited).await;
+
+    let outcome = testbed.run_design(undeploy_on_east(&testbed, "mistyped")).await;
+
+    assert_eq!(ending(&outcome), (Verdict::Partial, DeploymentState::Untouched));
+    assert!(exists(&testbed, "a"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn namesake_with_the_same_default_namespace_stays() {
+    let testbed = Testbed::in_memory().await;
+    let home = &*testbed.namespace;
+    let api = testbed.east.api();
+    testbed.east.scripted().add_namespace("other");
+
+    // Teams without rights in the lock namespace are recorded only beside their objects.
+    let forbidden = Fault::Respond(Canned::recorded("right is missing"));
+    testbed.east.add(Rule::any("/kube-system/leases", forbidden));
+    for namespace in [home, "other"] {
+        testbed.run_design(naming_namespace(&testbed, namespace, "default")).await;
+    }
+    testbed.east.clear();
+    assert_eq!(deployments(&testbed, "").await.len(), 2);
+
+    let prune = with_options(naming_namespace(&testbed, home, "default"), |options| {
+        options.set_prune(v1::Prune::Delete);
+        options.allow_prune_all = true;
+    });
+    assert_eq!(testbed.run_design(prune).await.verdict(), Verdict::Succeeded);
+    assert!(api.has(&config_map("other", "a")).await);
+
+    let ambiguous = in_namespace(by_name(&testbed, home), "default");
+    let plan = client::plan_in_process(ambiguous).await.unwrap();
+    let refusal = execute(&testbed, plan.into_parts().collect()).await.unwrap_err();
+    assert!(refusal.message().contains("other") && refusal.message().contains(home), "{refusal:?}");
+
+    let outcome = testbed.run_design(undeploy_on_east(&testbed, home)).await;
+    assert_eq!(ending(&outcome), (Verdict::Succeeded, DeploymentState::Undeployed));
+    assert!(!exists(&testbed, "a") && api.has(&config_map("other", "a")).await);
+    let listed = deployments(&testbed, "").await;
+    assert_eq!(listed.iter().map(|found| &found.namespace).collect::<Vec<_>>(), ["other"]);
+}
+
+#[tokio::test]
+async fn adopted_object_is_no_sign_of_a_lost_record() {
+    for former_owner in [None, Some("former")] {
+        let testbed = Testbed::real("adopted").await;
+        let home = &*testbed.namespace;
+        let deploy = naming_namespace(&testbed, home, home);
+        match former_owner {
+            None => testbed.east.api().create_as("kubectl", &config_map(home, "a")).await,
+            Some(name) => {
+                let name = format!("{home}-{name}");
+                testbed.run_design(PlanRequest { name, ..deploy.clone() }).await;
+            }
+        }
+        let forbidden = Fault::Respond(Canned::recorded("right is missing"));
+        testbed.east.add(Rule::get("/serviceaccounts", forbidden));
+
+        let deploy = with_options(deploy, |options| options.set_existing(v1::Existing::TakeOver));
+        assert_eq!(testbed.run_design(deploy).await.verdict(), Verdict::Succeeded);
+        let outcome = testbed.run_design(undeploy_on_east(&testbed, home)).await;
+
+        assert_eq!(ending(&outcome), (Verdict::Succeeded, DeploymentState::Undeployed));
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn deployments_of_one_name_in_two_namespaces_do_not_meet() {
     let testbed = Testbed::in_memory().await;
@@ -117,11 +223,7 @@ async fn deployments_of_one_name_in_two_namespaces_do_not_meet() {
     let meanwhile = async {
         testbed.east.wait_for(1, |seen| seen.is_apply_of("/other/configmaps/a")).await.unwrap();
         let plan = client::plan_in_process(other.clone()).await.unwrap();
-        let same = switchyard_tests::harness::testbed::runs::execute(
-            &testbed,
-            plan.into_parts().collect(),
-        )
-        .await;
+        let same = execute(&testbed, plan.into_parts().collect()).await;
         let outcome = testbed.run_design(own.clone()).await;
         gate.open();
         (same.unwrap_err(), outcome)
