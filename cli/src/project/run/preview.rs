@@ -276,7 +276,9 @@ impl<'a> Previewer<'a> {
         let of_change = ending_of_a_change(active);
         let failure = match refusal {
             Some(why) if !is_undecided => Some(why),
-            _ if matches!(self.mode, Mode::DryRun) => preview.run().needs_approval_to_adopt(),
+            _ if matches!(self.mode, Mode::DryRun) => {
+                preview.run().needs_approval_to_adopt().or_else(|| refused_prune(&preview))
+            }
             _ => None,
         };
         let mut row = active.row();
@@ -297,6 +299,16 @@ fn ending_of_a_change(active: &ActiveTask<'_>) -> Ending {
     } else {
         Ending::Differs
     }
+}
+
+/// Returns why the executor would refuse the prune, if the files seem to be of another deployment.
+fn refused_prune(preview: &RecordedRun) -> Option<String> {
+    let is_refused = |left_over: &&LeftOver| {
+        left_over.error.is_some()
+            && left_over.kept.as_ref().is_some_and(|kept| kept.reason == "IMPLAUSIBLE_PLAN")
+    };
+    let refused = preview.run().left_overs.into_iter().find(is_refused)?;
+    Some(format!("its prune would fail: {}", refused.kept.as_ref()?.message))
 }
 
 fn deletes(active: &ActiveTask<'_>) -> bool {

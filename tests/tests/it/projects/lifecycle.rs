@@ -149,6 +149,20 @@ async fn failure_withholds_only_its_dependents_and_what_has_left_the_file_is_pru
 }
 
 #[tokio::test]
+async fn dry_run_fails_if_the_prune_would_be_refused() {
+    let fixture = ProjectFixture::new("project-implausible").await;
+    write_all(&fixture, "a b c d", "1");
+    fixture.project(&CHAIN, "");
+    fixture.run("deploy -y").await.ends(0, &["3 installed"]);
+
+    fixture.write("a.yaml", &config_map("unrelated", "1"));
+
+    for arguments in ["--dry-run", "-y"] {
+        fixture.run(&format!("deploy --prune {arguments}")).await.ends(4, &["--allow-prune-all"]);
+    }
+}
+
+#[tokio::test]
 async fn atomic_takes_back_what_was_upgraded_and_deletes_nothing_before_all_have_succeeded() {
     let fixture = ProjectFixture::new("project-atomic").await;
     write_all(&fixture, "b c d", "1");
