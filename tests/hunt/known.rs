@@ -82,6 +82,19 @@ pub(crate) const FAULTS: &[KnownFault] = &[
         applies: |finding| finding.history.steps.iter().any(scales_to_zero),
     },
     KnownFault {
+        description: "controllers: a rollback fails after a PVC has grown",
+        symptoms: &[Symptom::Stuck],
+        applies: |finding| complains(finding, "can not be less than"),
+    },
+    KnownFault {
+        description: "controllers: a repair deploys a version that was partly rolled back",
+        symptoms: &[Symptom::WrongVersion],
+        applies: |finding| {
+            request(finding, |request| request.operation == Operation::Repair)
+                && finding.transcript.contains("not rolled back, because")
+        },
+    },
+    KnownFault {
         description: "controllers: a StatefulSet that owns its PVCs cannot be recreated",
         symptoms: &[Symptom::Stuck],
         applies: |finding| {

@@ -250,6 +250,12 @@ impl Deployment {
         self.default_namespaces.iter().any(|default| default == namespace)
     }
 
+    /// Reports whether a request can name the deployment by this default namespace. A team can send
+    /// another team's namespace as its default, but has no record in the lock namespace then.
+    pub(crate) fn is_reached_by(&self, default_namespace: &str) -> bool {
+        self.has_default(default_namespace) && (self.is_shared || default_namespace == "default")
+    }
+
     pub(crate) fn matches(&self, filter: &v1::DeploymentFilter) -> bool {
         let v1::DeploymentFilter { name, instance, namespace, labels, .. } = filter;
         // Earlier releases have recorded only the id, which may be derived from the name.
@@ -264,7 +270,7 @@ impl Deployment {
             && (namespace.is_empty()
                 || self.namespace.is_empty()
                 || self.namespace == *namespace
-                || self.has_default(namespace))
+                || self.is_reached_by(namespace))
             && labels.iter().all(|(key, value)| self.labels.get(key) == Some(value))
     }
 

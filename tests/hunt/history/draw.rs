@@ -279,6 +279,10 @@ impl Author {
 
         let mut job = self.deploys[index].clone();
         job.checkout.mistake = None;
+        if job.account == Account::Tenant {
+            // This is the namespace that `list` prints.
+            job.target = Target::Deployment { namespace: NEXT_DOOR.into() };
+        }
         job
     }
 

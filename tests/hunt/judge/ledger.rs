@@ -66,6 +66,13 @@ pub(super) fn declarations(job: &Job) -> Vec<(Id, Vec<Value>)> {
         let placed = placed.collect();
 
         let is_tenants = job.account == Account::Tenant;
+        // The tenant's objects are in one namespace, whatever default namespace it sends.
+        let home =
+            job.checkout.objects().find_map(|object| object["metadata"]["namespace"].as_str());
+        let namespace = match home {
+            Some(home) if is_tenants => home.to_owned(),
+            _ => namespace,
+        };
         declarations.push((Id { is_tenants, name: deployment.name, namespace }, placed));
     }
     declarations

@@ -83,7 +83,8 @@ impl Borrower<'_> {
             Some(lease) if has_beside => self.is_held_by_another_team(lease).await?,
             _ => false,
         };
-        if is_shared_permitted && !is_blocked {
+        let is_withheld = is_blocked || (has_beside && self.claims_foreign_default().await?);
+        if is_shared_permitted && !is_withheld {
             namespaces.insert(shared.namespace.clone());
             // If the objects have moved, the run removes the Lease that they leave behind.
             if recorded_home != *home {
@@ -112,6 +113,14 @@ impl Borrower<'_> {
             None => self.may_write(self.objects, &self.run.namespace).await?,
         };
         Ok(if is_permitted { (true, lease) } else { (false, None) })
+    }
+
+    /// In the lock namespace, such a record would pass for the deployment of the team that has this
+    /// default namespace.
+    async fn claims_foreign_default(&self) -> Result<bool, String> {
+        let default = self.run.default_namespace();
+        let is_a_claim = self.is_whole && default != self.run.namespace && default != "default";
+        Ok(is_a_claim && !self.may_write(self.objects, default).await?)
     }
 
     async fn is_held_by_another_team(&self, lease: &HeldLease) -> Result<bool, String> {

@@ -52,7 +52,7 @@ fn candidates<'a>(all: &'a [Deployment], namespace: &str) -> Vec<&'a Deployment>
     match all.iter().find(|recorded| is_there(recorded) && recorded.has_default(namespace)) {
         Some(exact) => vec![exact],
         None => {
-            all.iter().filter(|other| is_there(other) || other.has_default(namespace)).collect()
+            all.iter().filter(|other| is_there(other) || other.is_reached_by(namespace)).collect()
         }
     }
 }

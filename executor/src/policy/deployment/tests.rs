@@ -167,6 +167,8 @@ fn teams_that_send_one_default_namespace_keep_their_records() {
 fn request_names_a_deployment_by_its_namespace_or_by_a_default_namespace() {
     let all =
         [run("ada", "shop", ""), run("prod", "prod", ""), run("prod", "x", ""), run("x", "y", "")];
+    let mut all = all.map(|recorded| Deployment { is_shared: true, ..recorded }).to_vec();
+    all.push(run("claimed", "team", ""));
     let namespace_of =
         |requested| named(&all, requested).map(|found| found.map(|found| found.namespace.as_str()));
 
@@ -174,6 +176,7 @@ fn request_names_a_deployment_by_its_namespace_or_by_a_default_namespace() {
     assert_eq!(namespace_of("ada"), Ok(Some("shop")));
     assert_eq!(namespace_of("prod"), Ok(Some("prod")));
     assert_eq!(namespace_of("new"), Ok(None));
+    assert_eq!(namespace_of("claimed"), Ok(None));
     assert_eq!(namespace_of("x"), Err(Ambiguous(vec!["y".into()])));
 }
 

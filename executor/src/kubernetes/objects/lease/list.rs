@@ -116,8 +116,11 @@ fn combine(mut leases: Vec<DesignLease>) -> Vec<RecordedDeployment> {
     leases.sort_by_key(|lease| lease.is_beside);
 
     let mut designs = BTreeMap::<_, (Vec<Deployment>, Kinds, Vec<String>)>::new();
-    for DesignLease { design, is_held, taken, .. } in leases {
-        let deployments = taken.deployments_before(&design, "");
+    for DesignLease { design, is_beside, is_held, taken } in leases {
+        let mut deployments = taken.deployments_before(&design, "");
+        // A first run sets this flag only at its end.
+        deployments.iter_mut().for_each(|deployment| deployment.is_shared |= !is_beside);
+
         let (all, kinds, runs_in_progress) = designs.entry(design).or_default();
         deployment::merge(all, deployments);
         *kinds = kinds.and(&taken.inventory.kinds);
