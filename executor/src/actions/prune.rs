@@ -318,7 +318,7 @@ impl<'a> Pruner<'a> {
                 && of_copies(at, dropped).all(|object| self.is_of_a_namesake(at, object));
             has_only_a_record || dropped.objects.iter().any(|object| judge.is_own(object.live()))
         };
-        if !self.cx.plan.removes_by_name() || all.iter().any(has_its_own) {
+        if !plan.removes_by_name() || all.iter().any(has_its_own) {
             return Vec::new();
         }
 

@@ -76,9 +76,9 @@ pub(in crate::actions) struct LeftOverSearches {
 #[derive(Default)]
 pub(in crate::actions) struct Dropped {
     pub(in crate::actions) objects: Vec<Labelled>,
-    /// Number of further objects, which the record of another deployment of this name has.
+    /// Number of objects that were left out because another deployment of this name has them.
     pub(in crate::actions) of_namesakes: usize,
-    /// Uids of those that have been reported.
+    /// Uids of the `objects` that have been reported.
     pub(in crate::actions) reported: Mutex<HashSet<String>>,
     /// What the Lease should record from now on.
     pub(in crate::actions) inventory: Option<KindInventory>,
@@ -250,11 +250,8 @@ impl LeftOverSearch<'_> {
             Ok(number) => dropped.of_namesakes = number,
             Err(why) => {
                 dropped.gap("Lease", why);
-                dropped.fail(
-                    cx,
-                    at,
-                    "the Lease of another deployment of this name could not be read",
-                );
+                let why = "the Lease of another deployment of this name could not be read";
+                dropped.fail(cx, at, why);
             }
         }
         dropped.objects.sort_by_cached_key(|object| object.live().address());

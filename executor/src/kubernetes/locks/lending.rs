@@ -37,6 +37,23 @@ pub(crate) struct Borrower<'a> {
     pub(crate) compares: bool,
 }
 
+/// Whether the executor may use a Lease for a caller.
+#[derive(PartialEq, Eq)]
+enum LeaseAccess {
+    Denied,
+    /// With the Lease, if it exists.
+    Permitted(Option<Box<HeldLease>>),
+}
+
+impl LeaseAccess {
+    fn lease(&self) -> Option<&HeldLease> {
+        match self {
+            Self::Permitted(lease) => lease.as_deref(),
+            Self::Denied => None,
+        }
+    }
+}
+
 impl Locking {
     /// Decides the loan of a run that impersonates its caller.
     pub(crate) async fn lend(&self, borrower: Borrower<'_>) {
@@ -69,22 +86,23 @@ impl Borrower<'_> {
             return Ok(namespaces);
         }
 
-        let (is_shared_permitted, shared_lease) = self.inspect(shared).await?;
-        let recorded_home = acquire::home(shared_lease.as_ref(), self.run);
+        let shared_access = self.inspect(shared).await?;
+        let recorded_home = acquire::home(shared_access.lease(), self.run);
         let home = if self.is_whole { &self.run.namespace } else { &recorded_home };
 
-        let has_beside = *home != shared.namespace && self.inspect(&shared.beside(home)).await?.0;
+        let has_beside = *home != shared.namespace
+            && self.inspect(&shared.beside(home)).await? != LeaseAccess::Denied;
         if has_beside {
             namespaces.insert(home.clone());
         }
 
         // Another team's run must not keep the caller from their own deployment.
-        let is_blocked = match &shared_lease {
+        let is_blocked = match shared_access.lease() {
             Some(lease) if has_beside => self.is_held_by_another_team(lease).await?,
             _ => false,
         };
         let is_withheld = is_blocked || (has_beside && self.claims_foreign_default().await?);
-        if is_shared_permitted && !is_withheld {
+        if shared_access != LeaseAccess::Denied && !is_withheld {
             namespaces.insert(shared.namespace.clone());
             // If the objects have moved, the run removes the Lease that they leave behind.
             if recorded_home != *home {
@@ -94,13 +112,12 @@ impl Borrower<'_> {
         Ok(namespaces)
     }
 
-    /// Reads a Lease as the executor, and reports whether the caller may use it. The Lease is
-    /// returned only in that case.
-    async fn inspect(&self, claim: &LeaseClaim) -> Result<(bool, Option<HeldLease>), String> {
+    /// Reads a Lease as the executor, and returns whether the caller may use it.
+    async fn inspect(&self, claim: &LeaseClaim) -> Result<LeaseAccess, String> {
         let lease = match claim.read(self.cluster).await {
             Ok(lease) => lease,
             Err(lease::Error::Failed(why)) => return Err(why),
-            Err(_) => return Ok((false, None)),
+            Err(_) => return Ok(LeaseAccess::Denied),
         };
 
         let recorded = lease.as_ref().and_then(|lease| {
@@ -112,11 +129,15 @@ impl Borrower<'_> {
             None if self.is_whole => true,
             None => self.may_write(self.objects, &self.run.namespace).await?,
         };
-        Ok(if is_permitted { (true, lease) } else { (false, None) })
+        Ok(if is_permitted {
+            LeaseAccess::Permitted(lease.map(Box::new))
+        } else {
+            LeaseAccess::Denied
+        })
     }
 
-    /// In the lock namespace, such a record would pass for the deployment of the team that has this
-    /// default namespace.
+    /// Reports whether the caller may not write in the default namespace of the run. In the lock
+    /// namespace, its record would pass for the deployment of the team that owns that namespace.
     async fn claims_foreign_default(&self) -> Result<bool, String> {
         let default = self.run.default_namespace();
         let is_a_claim = self.is_whole && default != self.run.namespace && default != "default";
@@ -130,8 +151,8 @@ impl Borrower<'_> {
         }
     }
 
-    /// If the record lists no objects, as after a killed run, any object of the Lease's kinds or of
-    /// the plan counts.
+    /// Reports whether the caller may write an object of a record. If the record lists none, as
+    /// after a killed run, any object of the Lease's kinds or of the plan counts.
     async fn may_write_objects_of(
         &self,
         record: &Deployment,
