@@ -163,7 +163,7 @@ impl Author {
             self.break_something(&mut job);
         }
         if self.sometimes(Theme::Mistakes, 35) {
-            job.checkout.mistake = Some(self.mistake());
+            job.checkout.mistake = Some(self.mistake(&job));
         }
         if let Format::Chart { has_values } = &mut job.checkout.format {
             // The kept password is known to be secret only while it is a whole value of a Secret.
@@ -174,12 +174,12 @@ impl Author {
         self.deploy(job)
     }
 
-    fn mistake(&mut self) -> Mistake {
+    fn mistake(&mut self, job: &Job) -> Mistake {
         let mut mistakes = Mistake::IN_ANY_FILE.to_vec();
         if self.format != Format::Manifests {
             // A chart's user often cannot correct its hooks, so Switchyard only warns of them.
             mistakes.retain(|mistake| *mistake != Mistake::MisspelledHook);
-        } else if self.cast == Cast::Project && self.rng.percent(60) {
+        } else if job.environment().is_some() && self.rng.percent(60) {
             mistakes = Mistake::IN_PROJECTS.to_vec();
         }
         *self.rng.one_of(&mistakes)

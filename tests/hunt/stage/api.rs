@@ -328,7 +328,16 @@ impl Responses {
         if let Some(status) = &self.error {
             let reason = refusal.map(|refusal| refusal.reason);
             let details = format!("{:?}", status.get_error_details());
-            let error = json!({"reason": reason, "message": status.message(), "details": details});
+            let failure = status.get_details_precondition_failure();
+            let violations = failure.into_iter().flat_map(|failure| failure.violations);
+            let descriptions: Vec<_> = violations.map(|violation| violation.description).collect();
+
+            let error = json!({
+                "reason": reason,
+                "message": status.message(),
+                "description": descriptions,
+                "details": details,
+            });
             lines.push(json!({"error": error}).to_string());
         }
         Report::new(ending, lines.join("\n"))
