@@ -65,7 +65,21 @@ impl ReadyObservations {
             }
         }
         earlier.readiness_losses.iter().for_each(|(unit, _)| observations.reported(*unit));
+        observations.forget_deleted(earlier);
         observations
+    }
+
+    /// Forgets the objects that the rollback of an earlier owner has deleted.
+    fn forget_deleted(&self, earlier: &ResumeState) {
+        for (&step, results) in &earlier.reverted {
+            for (target, result) in results {
+                if let Some(cluster) = target.cluster()
+                    && matches!(result.change(), Change::Removed | Change::Absent)
+                {
+                    self.forget((step, cluster));
+                }
+            }
+        }
     }
 
     pub(super) fn note(&self, (step, cluster): (StepIx, ClusterIx), observation: ReadyObservation) {
@@ -145,5 +159,30 @@ impl ReadyObservation {
         let now = cluster.now();
         let changed = self.changed.or(self.settings_changed)?;
         Some(Waited { changed: now - changed.elapsed(), ready: now - self.ready.elapsed() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use switchyard_proto::v1::TargetResult;
+
+    use super::*;
+    use crate::plan::Target;
+
+    #[test]
+    fn object_that_an_earlier_owner_has_deleted_is_not_looked_at() {
+        let cluster = ClusterIx::from(0);
+        let observations = ReadyObservations::default();
+        let mut earlier = ResumeState::default();
+        for (step, change) in [(0, Change::Removed), (1, Change::Configured), (2, Change::Absent)] {
+            let step = StepIx::from(step);
+            let result = TargetResult { change: change.into(), ..TargetResult::default() };
+            observations.note((step, cluster), ReadyObservation::at(Instant::now()));
+            earlier.reverted.insert(step, [(Target::Cluster(cluster), result)].into());
+        }
+
+        observations.forget_deleted(&earlier);
+
+        assert_eq!(Vec::from_iter(observations.on(cluster, true).into_keys()), [StepIx::from(1)]);
     }
 }
