@@ -309,7 +309,7 @@ impl Request {
         self.flags.contains(&flag)
     }
 
-    /// Adds a flag, in place of one that it contradicts.
+    /// Adds a flag, and removes any flag that contradicts it.
     pub(crate) fn add(&mut self, flag: Flag) {
         self.flags.retain(|other| !flag.replaces(*other));
         self.flags.insert(flag);

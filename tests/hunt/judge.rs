@@ -131,7 +131,7 @@ pub(crate) struct Violation {
 pub(crate) struct Evidence<'a> {
     pub(crate) request: &'a Request,
     pub(crate) clusters: &'a [&'a str],
-    /// The objects before the run. One that somebody changed during the run is as they left it.
+    /// The objects before the run, including any change that somebody else made during the run.
     pub(crate) before: Snapshot,
     pub(crate) after: Snapshot,
     pub(crate) written: Writes,

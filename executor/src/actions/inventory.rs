@@ -391,7 +391,7 @@ fn wants_others(plan: &Plan) -> bool {
 
 /// The namespaces to list one by one if the credentials may not list all at once.
 struct SearchedNamespaces<'a> {
-    /// The namespaces of the plan's objects, and those that the record names.
+    /// The namespaces of the plan's objects, and the namespaces in the record.
     required: BTreeSet<String>,
     /// A default namespace that nothing is known to use. A caller can send one without having any
     /// rights there.

@@ -1,7 +1,7 @@
 //! Finds the deployment that a plan without steps means. Its planner has derived the design's id
 //! from the name in the request, but that may be an id itself, or the name of a design with an id
-//! of its own. The namespace in the request may be a default namespace, or the one that `list`
-//! prints.
+//! of its own. The namespace in the request may be a default namespace, or the namespace that
+//! `list` prints.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,7 @@ pub(super) async fn resolve(
     Ok(meant.is_some())
 }
 
-/// Restores the design of a run that is taken over. Its stored plan is the one that was sent.
+/// Restores the design of a run that is taken over. The store has its plan as it was sent.
 pub(super) fn restore(accepted: &mut Accepted, run: &v1::RunInfo) {
     if has_only_a_name(&accepted.plan)
         && let Some(design) = &run.design

@@ -45,8 +45,8 @@ pub(crate) fn named<'a>(
     Err(Ambiguous(meant.into_iter().filter_map(unique_name).collect()))
 }
 
-/// Returns the deployments that are in a namespace or were deployed with it. One that has both
-/// stands alone.
+/// Returns the deployments that are in a namespace or were deployed with it. If both are true of
+/// a deployment, only that deployment is returned.
 fn candidates<'a>(all: &'a [Deployment], namespace: &str) -> Vec<&'a Deployment> {
     let is_there = |recorded: &Deployment| recorded.namespace == namespace;
     match all.iter().find(|recorded| is_there(recorded) && recorded.has_default(namespace)) {
