@@ -5,6 +5,7 @@ use std::{mem, panic::AssertUnwindSafe};
 use anyhow::anyhow;
 use derive_more::From;
 use futures::FutureExt as _;
+use serde_json::Value;
 use switchyard_tests::fault::Seen;
 
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
         order, results, stuck,
     },
     report::{Ending, Report},
-    snapshot::Snapshot,
+    snapshot::{Key, Snapshot},
     stage::{Interference, Mode, Stage},
     world::World,
 };
@@ -304,17 +305,24 @@ impl Player<'_> {
     ) -> anyhow::Result<Evidence<'a>> {
         self.last_report = Some(report.clone());
 
+        let after = self.stage.settled_snapshot().await?;
         let mut before = self.snapshot.clone();
         if let Some(interference) = &interference {
             self.recording.disturbances += 1;
-            before.0.extend(interference.changed.clone());
+            // An annotation does not keep a run from deleting an object that it has just created.
+            let was_taken_back = |(key, object): &(Key, Value)| {
+                interference.event == Event::Annotate
+                    && self.snapshot.same(key, object).is_none()
+                    && after.same(key, object).is_none()
+            };
+            before.0.extend(interference.changed.clone().filter(|found| !was_taken_back(found)));
         }
 
         Ok(Evidence {
             request,
             clusters: self.stage.clusters(),
             before,
-            after: self.stage.settled_snapshot().await?,
+            after,
             written: self.stage.take_writes()?,
             report,
             preview: None,

@@ -125,6 +125,13 @@ impl Ledger {
         })
     }
 
+    /// Returns the other namespaces in which a deployment has the name of the job's deployment.
+    pub(super) fn namespaces_of_namesakes(&self, job: &Job) -> impl Iterator<Item = &str> {
+        let own = Id::of(job);
+        let namesakes = self.records.keys().filter(move |id| id.name == own.name && **id != own);
+        namesakes.map(|id| id.namespace.as_str())
+    }
+
     pub(super) fn has_ever_declared(&self, id: &Id, key: &Key) -> bool {
         self.versions(id).iter().any(|version| contains(&version.objects, key))
     }

@@ -55,7 +55,7 @@ fn cannot_succeed(evidence: &Evidence, ledger: &Ledger) -> bool {
                 || declared.clone().any(|object| shrinks_a_volume(evidence, object))
                 || lacks_its_namespace(&declared.collect::<Vec<_>>())
         }
-        Operation::Undeploy => false,
+        Operation::Undeploy => names_another_namespace(evidence, ledger),
         // The revision may not exist.
         Operation::Rollback(_) | Operation::Repair => intended.is_empty(),
     };
@@ -63,6 +63,17 @@ fn cannot_succeed(evidence: &Evidence, ledger: &Ledger) -> bool {
         || ledger.involves_broken_image(request)
         || lacks_rights(evidence)
         || needs_the_design(evidence, ledger)
+}
+
+/// Reports whether an undeploy by hand is right to advise the namespace of a namesake.
+fn names_another_namespace(evidence: &Evidence, ledger: &Ledger) -> bool {
+    let job = &evidence.request.job;
+    let is_advised = |namespace: &str| {
+        let advice = format!("deployed there with namespace {namespace}");
+        evidence.report.complaints.iter().any(|text| text.contains(&advice))
+    };
+
+    job.environment().is_none() && ledger.namespaces_of_namesakes(job).any(is_advised)
 }
 
 /// Reports whether the run is right to ask for the design of an adapter's component.
