@@ -37,11 +37,12 @@ SESSION = [
     "switchyard cancel $RUN -o json",
     "switchyard report $RUN --report run.html >&2 && test -s run.html",
     "switchyard watch no-such-run",
-    # A dry run tries the objects of a new namespace in `default`, where a Pod lacks its new PriorityClass.
-    "echo '{apiVersion: v1, kind: List, items: [{apiVersion: v1, kind: Namespace, metadata: {name: session-space}},"
-    " {apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: session-class}, value: 1},"
-    " {apiVersion: v1, kind: Pod, metadata: {name: session-pod, namespace: session-space},"
-    " spec: {priorityClassName: session-class, containers: [{name: app, image: app}]}}]}'"
+    # A dry run cannot tell whether an operator will define a kind.
+    "echo '{apiVersion: v1, kind: List, items: [{apiVersion: apps/v1, kind: Deployment, metadata: {name: session-operator},"
+    " spec: {selector: {matchLabels: {app: operator}}, template: {metadata: {labels: {app: operator}},"
+    " spec: {containers: [{name: app, image: app}]}}}},"
+    " {apiVersion: session.example/v1, kind: Thing, metadata: {name: session-thing,"
+    " annotations: {config.kubernetes.io/depends-on: apps/namespaces/default/Deployment/session-operator}}}]}'"
     " | switchyard deploy -f - --name session-unknown --dry-run -o json",
     # No controller gives this Service an address, so the run waits until it is interrupted.
     "echo '{apiVersion: v1, kind: Service, metadata: {name: session-late}, spec: {type: LoadBalancer, ports: [{port: 80}]}}'"

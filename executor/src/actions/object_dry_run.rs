@@ -3,6 +3,7 @@
 mod object;
 pub(super) mod request;
 pub(super) mod schema;
+mod trial;
 
 use switchyard_proto::v1;
 

@@ -1,15 +1,9 @@
 //! The dry run of an apply.
-//!
-//! The API server processes a dry run like a write and only skips storing the result. So it cannot
-//! judge an object whose namespace the design itself creates. Such an object is tried in an
-//! existing namespace: findings about the object apply there too, findings about the namespace do
-//! not.
 
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
-use switchyard_service::message;
 
-use super::{request, schema::CrdSchemas};
+use super::{request, schema::CrdSchemas, trial::Trial};
 use crate::{
     actions::{
         AttemptResult, Observed, UnitSuccess,
@@ -29,20 +23,11 @@ use crate::{
     },
     kubernetes::objects::{
         Change,
-        apply::{AppliedObject, DryRunApplied, OwnershipDiff, Patch, PatchOutcome, dry_run},
-        object,
+        apply::{AppliedObject, DryRunApplied, PatchOutcome},
     },
-    policy::responses::{
-        Failure, Reason,
-        classify::{Subject, Verdict},
-    },
+    policy::responses::{Reason, classify::Verdict},
     wire::Metadata,
 };
-
-/// Namespace for such trials. Every cluster has it.
-const TRIED_IN: &str = "default";
-/// Name for such a trial if the name of the object is taken there.
-const SPARE_NAME: &str = "switchyard-dry-run";
 
 const WOULD_RECREATE: &str =
     "would recreate it: an immutable field changes, so it would be deleted and created again";
@@ -144,12 +129,9 @@ pub(super) async fn deploy(
     let adoption = live.and_then(|live| adoption::of_preview(task, &Metadata::of(live)));
     warnings.extend(adoption.map(adoption::warning));
     let result = match result.map_err(|verdict| task.refine(verdict)) {
-        Err(Verdict::Unknown(missing))
-            if missing.reason == Reason::NamespaceNotFound && creates_namespace(task) =>
-        {
+        Err(Verdict::Unknown(missing)) if let Some(trial) = Trial::after(task, &missing) => {
             writes.sent += 1;
-            let tried =
-                try_elsewhere(task).await.unwrap_or_else(|| failed(Verdict::Unknown(missing)));
+            let tried = trial.run().await.unwrap_or_else(|| failed(Verdict::Unknown(missing)));
             warnings.extend(tried.warnings);
             tried.result
         }
@@ -188,71 +170,4 @@ pub(super) async fn deploy(
     let adopts_if_approved = adoption == Some(Permission::Proposed);
     let observed = Observed { token, adopts_if_approved, ..Observed::default() };
     Ok(AttemptResult::new(result, writes.sent, warnings).with_observed(observed))
-}
-
-/// Reports whether the run itself, or a deployment before it, would create the object's namespace.
-fn creates_namespace(task: &ObjectTask<'_>) -> bool {
-    task.object.namespace_by.is_some()
-        || task.cx.plan.sources.provide_namespace(task.at, task.subject.namespace)
-        || (task.options().create_namespaces && !task.is_of_an_adapter())
-}
-
-/// Tries an object in a namespace that exists, because its own one is missing. An error in the
-/// object itself is an error everywhere. Any other obstacle there proves nothing, and the result is
-/// `None`.
-async fn try_elsewhere(task: &ObjectTask<'_>) -> Option<PatchOutcome<DryRunApplied>> {
-    let Subject { namespace, name, .. } = task.subject;
-    let deadline = task.order.response_deadline;
-    let mut subject = Subject { namespace: TRIED_IN, ..task.subject.clone() };
-    let mut outcome = try_as(task, subject.clone()).await?;
-
-    // An object with this name there proves only that the name is valid.
-    let is_created =
-        outcome.result.as_ref().is_ok_and(|tried| tried.applied.change == Change::Created);
-    if !is_created
-        && let Ok(Some(_)) =
-            object::read_metadata_only(task.cluster, &subject, &task.resource, deadline).await
-    {
-        subject.name = SPARE_NAME;
-        outcome = try_as(task, subject).await?;
-    }
-
-    let PatchOutcome { result, mut warnings } = outcome;
-    let result = match result {
-        Ok(mut tried) if tried.applied.change == Change::Created => {
-            tried.applied.namespace = namespace.to_owned();
-            if let Some(after) = &mut tried.after {
-                after["metadata"]["namespace"] = namespace.into();
-                after["metadata"]["name"] = name.into();
-            }
-            warnings.push(message!(
-                "tried in namespace {TRIED_IN}, because namespace {namespace} does not exist \
-                 before the run"
-            ));
-            Ok(tried)
-        }
-        Err(Verdict::Refused(failure))
-            if matches!(failure.reason, Reason::Invalid | Reason::TooLarge) =>
-        {
-            let message = message!("{} (tried in namespace {TRIED_IN})", failure.message);
-            Err(Verdict::Refused(Failure { message, ..failure }))
-        }
-        Ok(_) | Err(_) => return None,
-    };
-    Some(PatchOutcome { result, warnings })
-}
-
-/// Tries the object with another namespace or name.
-async fn try_as(
-    task: &ObjectTask<'_>,
-    subject: Subject<'_>,
-) -> Option<PatchOutcome<DryRunApplied>> {
-    let mut manifest = task.parsed_manifest().await?;
-    let metadata = manifest.get_mut("metadata")?.as_object_mut()?;
-    metadata.insert("namespace".into(), subject.namespace.into());
-    metadata.insert("name".into(), subject.name.into());
-
-    let patch = Patch { subject, manifest: manifest.to_string().into(), ..task.patch(false).await };
-    let deadline = task.order.response_deadline;
-    Some(dry_run(task.cluster, &patch, OwnershipDiff::Count, None, deadline).await)
 }

@@ -237,6 +237,13 @@ async fn without_default_accounts() -> Arc<ControlPlane> {
     PLANE.get(ControlPlane::builder().service_accounts().audit()).await
 }
 
+async fn create_default_account(cluster: &Cluster, namespace: &str) {
+    let account =
+        json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}});
+    let accounts = format!("/api/v1/namespaces/{namespace}/serviceaccounts");
+    cluster.api().await.create(&accounts, &account).await;
+}
+
 /// In a new namespace, the account `default` appears shortly after the first pod.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
@@ -251,13 +258,7 @@ async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
         let refused =
             |event: &audit::Event| event.is_about("pods", &namespace) && event.code() == 403;
         cluster.audit_has(LIMIT, refused).await.unwrap();
-        let account =
-            json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}});
-        cluster
-            .api()
-            .await
-            .create(&format!("/api/v1/namespaces/{namespace}/serviceaccounts"), &account)
-            .await;
+        create_default_account(cluster, &namespace).await;
     };
     let (outcome, ()) = tokio::join!(run(cluster, deploy(&design)), comes_late);
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
@@ -283,6 +284,7 @@ async fn pod_waits_for_the_account_and_the_priority_that_its_design_brings() {
     let control_plane = without_default_accounts().await;
     let cluster = control_plane.first();
     let namespace = cluster.namespace_for("beside").await.unwrap();
+    let in_namespace = format!("{{metadata: {{namespace: {namespace}}}}}");
     let design = Design::new()
         .component("by-account", ("v1", "Pod"), &[], &pod(&namespace, "mine", ""))
         .component(
@@ -293,19 +295,33 @@ async fn pod_waits_for_the_account_and_the_priority_that_its_design_brings() {
         )
         .config_map("first", &namespace, &[])
         .config_map("second", &namespace, &["first"])
-        .component(
-            "mine",
-            ("v1", "ServiceAccount"),
-            &["second"],
-            &format!("{{metadata: {{namespace: {namespace}}}}}"),
-        )
+        .component("mine", ("v1", "ServiceAccount"), &["second"], &in_namespace)
         .component("high", ("scheduling.k8s.io/v1", "PriorityClass"), &["second"], "{value: 1000}");
-    let dry = run(cluster, PlanRequest { dry_run: true, ..deploy(&design) }).await;
+    let dry_run =
+        async |design| run(cluster, PlanRequest { dry_run: true, ..deploy(design) }).await;
+
+    // A dry run tries these pods with the account `default`, which this cluster lacks so far.
+    let dry = dry_run(&design).await;
     for name in ["by-account", "by-priority"] {
         assert_eq!(dry.outcomes()[name], Outcome::Indeterminate, "{:#?}", dry.result(name));
         let message = failure(&dry, name).message;
         assert!(message.contains("is created by object"), "{message}");
     }
+
+    create_default_account(cluster, &namespace).await;
+    let dry = dry_run(&design).await;
+    assert_eq!(dry.verdict(), Verdict::Succeeded, "{:#?}", dry.results);
+    assert_eq!(
+        dry.target("by-priority", "main").unwrap().warnings,
+        ["tried without its ServiceAccount and PriorityClass, because the run creates that first"]
+    );
+
+    let invalid = pod(&namespace, "mine", ", activeDeadlineSeconds: -1");
+    let with_invalid_pod = Design::new()
+        .component("mine", ("v1", "ServiceAccount"), &[], &in_namespace)
+        .component("invalid", ("v1", "Pod"), &[], &invalid);
+    assert_eq!(failure(&dry_run(&with_invalid_pod).await, "invalid").reason, "INVALID");
+
     let outcome = run(cluster, deploy(&design)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
 }
