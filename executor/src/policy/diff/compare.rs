@@ -288,7 +288,12 @@ impl<'a> DiffWalk<'a> {
             (Value::Null, _) => {}
             (Value::Object(declared), Value::Object(found)) => {
                 for (key, value) in declared {
-                    self.value(&at.key(key), value, found.get(key));
+                    // An API server replaces a target port of 0 with the port.
+                    let is_defaulted =
+                        key == "targetPort" && value == 0 && found.get(key) == found.get("port");
+                    if !is_defaulted {
+                        self.value(&at.key(key), value, found.get(key));
+                    }
                 }
             }
             (Value::Array(items), Value::Array(others)) => {

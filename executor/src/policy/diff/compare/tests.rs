@@ -319,3 +319,11 @@ fn prune_to(value: &mut Value, from: &Value) {
         (value, from) => *value = from.clone(),
     }
 }
+
+#[test]
+fn target_port_of_zero_is_held_only_by_the_port() {
+    let service = |target: u16| json!({"spec": {"ports": [{"port": 80, "targetPort": target}]}});
+
+    assert_held(&service(0), &service(80));
+    assert_eq!(paths(&service(0), &service(81)), ["spec.ports[0].targetPort"]);
+}
