@@ -17,7 +17,7 @@ use crate::{
         object::{Bare, DESIGN_LABEL, METADATA_ONLY, ReadResult},
         remove::{self, Removable, Removal, Removed},
     },
-    plan::{ClusterIx, DirectObject, UnitOutcome},
+    plan::{ClusterIx, DirectObject, UnitOutcome, kind},
     policy::{
         deletion::{KeepDecision, Purpose},
         ownership,
@@ -51,6 +51,8 @@ pub(super) enum StateBeforeCall {
     },
     /// The object belongs to the design with this id and is left as it is, which is not a failure.
     Shared(String),
+    /// The object is a Namespace such as `default`, which no design owns, and is as declared.
+    Reserved,
     /// The object is not deleted. If that is a failure, there is a verdict, and the adapter must
     /// not be called.
     Kept(Box<KeepDecision>, Option<Verdict>),
@@ -61,7 +63,7 @@ pub(super) enum StateBeforeCall {
 impl StateBeforeCall {
     /// Reports whether there is nothing to do on the cluster.
     pub(super) fn is_idle(&self, removes: bool) -> bool {
-        matches!(self, Self::Shared(_) | Self::Kept(_, None))
+        matches!(self, Self::Shared(_) | Self::Reserved | Self::Kept(_, None))
             || (removes && matches!(self, Self::Absent))
     }
 
@@ -80,7 +82,7 @@ impl StateBeforeCall {
             Self::Kept(_, Some(verdict)) => {
                 (UnitOutcome::Failed, None, Some(verdict.failure().clone()))
             }
-            Self::Shared(_) | Self::Kept(_, None) => {
+            Self::Shared(_) | Self::Reserved | Self::Kept(_, None) => {
                 (UnitOutcome::Succeeded, Some(Change::Unchanged.into()), None)
             }
             Self::Absent if removes => (UnitOutcome::Succeeded, Some(Change::Absent.into()), None),
@@ -181,6 +183,10 @@ impl AdapterTask<'_> {
             return StateBeforeCall::Barred(classify::being_deleted(&subject));
         }
 
+        if kind::is_protected(subject.api_version, subject.kind, subject.name) {
+            return self.reserved(at, object, deadline).await;
+        }
+
         let owner = self.cx.state.instance.owner_of_planned(&metadata);
         let options = &self.cx.plan.options;
         let may_adopt = write::asks_to_adopt(options.existing(), &options.take_over_managers);
@@ -199,6 +205,37 @@ impl AdapterTask<'_> {
         StateBeforeCall::there(metadata, taken)
     }
 
+    /// Lets the adapter write a Namespace that Kubernetes reserves, but only to change it.
+    async fn reserved(
+        &self,
+        at: ClusterIx,
+        object: &DirectObject,
+        deadline: Instant,
+    ) -> StateBeforeCall {
+        let cluster = self.cx.cluster(at);
+        let subject = self.cx.subject(object, cluster);
+        match cluster.look::<Value>(&subject, "application/json", deadline).await {
+            Ok(ReadResult::There(live)) => {
+                let metadata = Metadata::of(&live);
+                if self.differing_paths(object, live).is_empty() {
+                    StateBeforeCall::Reserved
+                } else {
+                    StateBeforeCall::there(metadata, None)
+                }
+            }
+            Ok(ReadResult::NotThere) => StateBeforeCall::Absent,
+            Err(Unseen::NotServed) => StateBeforeCall::NoObject,
+            Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
+        }
+    }
+
+    /// Returns the declared fields that an object lacks, apart from the ownership metadata.
+    fn differing_paths(&self, object: &DirectObject, live: Value) -> Vec<String> {
+        let differs = self.differs(object, &ownership::without_ownership_metadata(live));
+        let paths = differs.into_iter().map(|field| field.path);
+        paths.filter(|path| !is_ownership_label(path)).collect()
+    }
+
     /// Leaves an object of another design as it is, if it matches the declaration.
     async fn shared(
         &self,
@@ -212,12 +249,8 @@ impl AdapterTask<'_> {
         match cluster.look::<Value>(&subject, "application/json", deadline).await {
             Ok(ReadResult::There(live)) => {
                 let metadata = Metadata::of(&live);
-                let differs = self.differs(object, &ownership::without_ownership_metadata(live));
-                let differs: Vec<_> = differs
-                    .iter()
-                    .map(|field| field.path.as_str())
-                    .filter(|path| !is_ownership_label(path))
-                    .collect();
+                let differs = self.differing_paths(object, live);
+                let differs: Vec<_> = differs.iter().map(String::as_str).collect();
                 if !differs.is_empty() {
                     return owned_by(cluster, &subject, other, &differs).await;
                 }

@@ -28,6 +28,7 @@ pub(super) fn without_call(
         StateBeforeCall::NoObject
         | StateBeforeCall::Absent
         | StateBeforeCall::There { .. }
+        | StateBeforeCall::Reserved
         | StateBeforeCall::Shared(_) => None,
     });
 

@@ -351,6 +351,7 @@ impl AdapterTask<'_> {
             | StateBeforeCall::Absent
             | StateBeforeCall::There { .. }
             | StateBeforeCall::Shared(_)
+            | StateBeforeCall::Reserved
             | StateBeforeCall::Kept(..)
             | StateBeforeCall::Barred(_) => Change::Created,
         };

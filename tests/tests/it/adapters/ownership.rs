@@ -207,3 +207,22 @@ async fn namespace_that_holds_what_is_not_the_designs_is_not_removed_by_an_adapt
         Api::<Namespace>::all(sandbox.east().client().await.unwrap()).get(&name).await.unwrap();
     assert!(namespace.metadata.deletion_timestamp.is_none());
 }
+
+#[tokio::test]
+async fn system_namespace_needs_no_adoption_and_is_written_only_to_change_it() {
+    let adapter = adapter(&[]).await;
+    let key = format!("example.com/{}", uuid::Uuid::new_v4());
+    let with_label = format!("{{metadata: {{labels: {{{key}: set}}}}}}");
+
+    for (configuration, calls) in [("{}", 0), (with_label.as_str(), 1)] {
+        let design = Design::new().mesh("kube-node-lease", ("v1", "Namespace"), &[], configuration);
+        let request = PlanRequest { without_revisions: false, ..deploy(&design, of(&adapter)) };
+        let by_name = PlanRequest { name: design.id(), design: None, ..undeploy(&request) };
+
+        for request in [PlanRequest { dry_run: true, ..request.clone() }, request, by_name] {
+            let outcome = run(request).await;
+            assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.events);
+        }
+        assert_eq!(adapter.calls().len(), calls);
+    }
+}
