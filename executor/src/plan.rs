@@ -68,6 +68,7 @@ pub(crate) struct Plan {
     pub(crate) names_charts: bool,
     /// Addresses of the adapters.
     pub(crate) adapters: PerAdapter<String>,
+    pub(crate) address_origin: AddressOrigin,
     /// The request's options with their defaults. `take_over_managers` includes Helm's field
     /// managers if the run takes over a release or its objects.
     pub(crate) options: v1::RunOptions,
@@ -80,6 +81,15 @@ pub(crate) struct Plan {
     pub(crate) prerequisites: HashSet<StepIx>,
     /// Trace context of the Plan call; empty if the call was not traced.
     pub(crate) traceparent: String,
+}
+
+/// The request that chose the addresses of a plan's adapters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AddressOrigin {
+    /// The request that also supplies the credentials.
+    ThisRequest,
+    /// A request whose plan was read from a revision or from the store.
+    EarlierRequest,
 }
 
 /// Mode of a run.

@@ -72,8 +72,8 @@ type ExecutorServiceClient interface {
 	// Errors before the run starts:
 	//   - INVALID_ARGUMENT `PLAN_INVALID`, `PLAN_INCOMPLETE` (also if the plan does not arrive in time), `PLAN_DIGEST_MISMATCH`.
 	//   - FAILED_PRECONDITION `CLUSTER_UNUSABLE` (also if Helm has a release with the name of a chart's deployment, and the plan does not
-	//     replace it), `REGISTRANT_ADDRESS_INVALID`, `ADAPTER_NOT_ALLOWED` (an adapter would receive the
-	//     executor's own credentials, and `--adapter-allow` does not list its address), `PLAN_TOO_NEW` (one violation per field that
+	//     replace it), `REGISTRANT_ADDRESS_INVALID`, `ADAPTER_NOT_ALLOWED` (`--adapter-allow` does not list an adapter that would receive
+	//     the executor's credentials, or the kubeconfig of a request that does not name it), `PLAN_TOO_NEW` (one violation per field that
 	//     this executor does not know), `PLANNER_UNUSABLE` (the plan is from a planner of another release), `PLAN_HAS_STAGES`,
 	//     `STATE_CHANGED` (an Approval or Expectation no longer holds, or another run has come after the one that is followed up),
 	//     `REQUEST_SUPERSEDED` (a newer request has changed the deployment; see `Start.age`).
@@ -303,8 +303,8 @@ type ExecutorServiceServer interface {
 	// Errors before the run starts:
 	//   - INVALID_ARGUMENT `PLAN_INVALID`, `PLAN_INCOMPLETE` (also if the plan does not arrive in time), `PLAN_DIGEST_MISMATCH`.
 	//   - FAILED_PRECONDITION `CLUSTER_UNUSABLE` (also if Helm has a release with the name of a chart's deployment, and the plan does not
-	//     replace it), `REGISTRANT_ADDRESS_INVALID`, `ADAPTER_NOT_ALLOWED` (an adapter would receive the
-	//     executor's own credentials, and `--adapter-allow` does not list its address), `PLAN_TOO_NEW` (one violation per field that
+	//     replace it), `REGISTRANT_ADDRESS_INVALID`, `ADAPTER_NOT_ALLOWED` (`--adapter-allow` does not list an adapter that would receive
+	//     the executor's credentials, or the kubeconfig of a request that does not name it), `PLAN_TOO_NEW` (one violation per field that
 	//     this executor does not know), `PLANNER_UNUSABLE` (the plan is from a planner of another release), `PLAN_HAS_STAGES`,
 	//     `STATE_CHANGED` (an Approval or Expectation no longer holds, or another run has come after the one that is followed up),
 	//     `REQUEST_SUPERSEDED` (a newer request has changed the deployment; see `Start.age`).

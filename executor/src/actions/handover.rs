@@ -8,7 +8,7 @@ use std::{
 use crate::{
     clients::adapter::{self, allow::AddressPattern},
     kubernetes::client::access::AccessSource,
-    plan::{AdapterWork, Clusters, Plan, Work},
+    plan::{AdapterWork, AddressOrigin, ClusterIx, Clusters, Plan, Work},
 };
 
 /// Decides which adapters may receive the credentials of a run.
@@ -30,12 +30,13 @@ pub(crate) struct NotAllowed {
 }
 
 /// Whose credentials an adapter would be handed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Credentials {
     Executor,
     /// The executor's credentials, with which it acts as its callers. No adapter may have them.
     Impersonator,
-    /// A kubeconfig of the request, which has not named the adapter.
+    /// A kubeconfig of a request that does not name the adapter. Whoever chose the address could
+    /// collect the kubeconfigs of later callers.
     Caller,
 }
 
@@ -56,9 +57,9 @@ impl fmt::Display for NotAllowed {
             }
             Credentials::Caller => write!(
                 f,
-                "would be handed the request's kubeconfig for {clusters}, and only the cluster names \
-                 this address; start the executor with --adapter-allow {address}, or undeploy the \
-                 component with the design that deployed it"
+                "would be handed the request's kubeconfig for {clusters}, but the request does not \
+                 name this address; start the executor with --adapter-allow {address}, or send the \
+                 design that uses the adapter"
             ),
         }
     }
@@ -78,54 +79,61 @@ impl HandoverPolicy {
 
     /// Returns the adapters of a plan's steps that must not be called.
     pub(crate) fn refusals(&self, plan: &Plan) -> Vec<NotAllowed> {
-        self.among(plan, plan.works().filter_map(Work::adapter))
+        self.among(plan, plan.works().filter_map(Work::adapter), plan.address_origin)
     }
 
     /// Returns why the adapter of a component without a step must not be called. Its address comes
-    /// from a revision, so whoever deployed that could collect the kubeconfig of a later caller.
+    /// from a revision, unless a step of the plan has the same address.
     pub(super) fn refusal(&self, plan: &Plan, work: &AdapterWork) -> Option<NotAllowed> {
         let is_same = |other: &AdapterWork| other.host == work.host && other.port == work.port;
-        let is_named = plan.works().filter_map(Work::adapter).any(is_same);
+        let is_in_plan = plan.works().filter_map(Work::adapter).any(is_same);
+        let origin = if is_in_plan { plan.address_origin } else { AddressOrigin::EarlierRequest };
 
-        let of_own_credentials = self.among(plan, [work].into_iter()).pop();
-        if of_own_credentials.is_some() || is_named || self.is_listed(work) {
-            return of_own_credentials;
-        }
-        Some(NotAllowed {
-            address: adapter::address(&work.host, work.port.into()),
-            clusters: work.clusters.iter().map(|&at| plan.clusters[at].clone()).collect(),
-            credentials: Credentials::Caller,
-        })
-    }
-
-    fn is_listed(&self, work: &AdapterWork) -> bool {
-        self.allowed.iter().any(|pattern| pattern.matches(&work.host, work.port))
+        self.among(plan, [work].into_iter(), origin).pop()
     }
 
     fn among<'a>(
         &self,
         plan: &Plan,
         works: impl Iterator<Item = &'a AdapterWork>,
+        origin: AddressOrigin,
     ) -> Vec<NotAllowed> {
-        let mut found = BTreeMap::<String, BTreeSet<&str>>::new();
-        for work @ AdapterWork { host, port, clusters, .. } in works {
-            // A dry run keeps addresses that cannot be dialled, with port 0.
-            if *port == 0 || (self.is_listed(work) && !self.impersonates) {
-                continue;
-            }
-            for &at in clusters.iter().filter(|&&at| self.is_own[at]) {
-                let address = adapter::address(host, (*port).into());
-                found.entry(address).or_default().insert(&plan.clusters[at]);
+        let mut found = BTreeMap::<(String, Credentials), BTreeSet<&str>>::new();
+        // A dry run keeps addresses that cannot be dialled, with port 0.
+        for work in works.filter(|work| work.port != 0) {
+            for &at in &work.clusters {
+                if let Some(credentials) = self.withheld(work, at, origin) {
+                    let address = adapter::address(&work.host, work.port.into());
+                    found.entry((address, credentials)).or_default().insert(&plan.clusters[at]);
+                }
             }
         }
 
-        let credentials =
-            if self.impersonates { Credentials::Impersonator } else { Credentials::Executor };
-        let refusals = found.into_iter().map(|(address, clusters)| NotAllowed {
+        let refusals = found.into_iter().map(|((address, credentials), clusters)| NotAllowed {
             address,
             clusters: clusters.into_iter().map(str::to_owned).collect(),
             credentials,
         });
         refusals.collect()
+    }
+
+    /// Returns the credentials for a cluster, if an adapter must not receive them.
+    fn withheld(
+        &self,
+        work: &AdapterWork,
+        at: ClusterIx,
+        origin: AddressOrigin,
+    ) -> Option<Credentials> {
+        let is_listed = self.allowed.iter().any(|pattern| pattern.matches(&work.host, work.port));
+
+        if self.is_own[at] && self.impersonates {
+            Some(Credentials::Impersonator)
+        } else if is_listed {
+            None
+        } else if self.is_own[at] {
+            Some(Credentials::Executor)
+        } else {
+            (origin == AddressOrigin::EarlierRequest).then_some(Credentials::Caller)
+        }
     }
 }

@@ -108,9 +108,9 @@ pub struct Flags {
     /// through HTTPS_PROXY and NO_PROXY; no other environment variables are passed on to it.
     #[arg(long, env = "SWITCHYARD_HELM", value_name = "PATH")]
     pub helm: Option<PathBuf>,
-    /// Adapters that may receive credentials of the executor's own clusters (contexts of
-    /// --kubeconfig), as HOST:PORT, comma-separated. `*` in HOST matches any characters, `*` as
-    /// PORT any port. A kubeconfig sent in a request is passed to any adapter. Default: none.
+    /// Adapters that may receive cluster credentials, as HOST:PORT, comma-separated. `*` in HOST
+    /// matches any characters, `*` as PORT any port. A kubeconfig in a request also goes to the
+    /// adapters of that request's design. Default: none.
     #[arg(long, env = "SWITCHYARD_ADAPTER_ALLOW", value_name = "HOST:PORT", value_delimiter = ',')]
     pub adapter_allow: Vec<AddressPattern>,
     /// PEM file with the certificate authorities that adapters are verified with. Without it,

@@ -64,7 +64,7 @@ pub(crate) enum Error {
     #[error("unusable clusters: {}; no cluster was changed", list(.0, |(name, _)| name))]
     Unusable(Vec<(String, UserMessage)>),
     #[error(
-        "the adapters at {} may not receive the executor's own credentials; no cluster was changed",
+        "the adapters at {} may not receive the credentials of this run; no cluster was changed",
         list(.0, |adapter| &adapter.address)
     )]
     AdaptersNotAllowed(Vec<NotAllowed>),

@@ -46,8 +46,9 @@ use crate::{
     clients::adapter::oam,
     kubernetes::client::access::AccessSource,
     plan::{
-        AdapterIx, AdapterWork, ClusterIx, Clusters, DirectObject, ExpectedTokens, MAX_TARGETS,
-        ManifestHead, PerAdapter, Plan, Step, StepIx, Steps, Variants, Work, data::DataPermission,
+        AdapterIx, AdapterWork, AddressOrigin, ClusterIx, Clusters, DirectObject, ExpectedTokens,
+        MAX_TARGETS, ManifestHead, PerAdapter, Plan, Step, StepIx, Steps, Variants, Work,
+        data::DataPermission,
     },
     policy::{
         approval::ApprovalDigest,
@@ -706,6 +707,7 @@ impl Intake {
             sources,
             names_charts: self.names_charts,
             adapters: mem::take(&mut self.adapters.addresses),
+            address_origin: AddressOrigin::ThisRequest,
             options,
             data_permission,
             adopts_from_helm,

@@ -235,7 +235,7 @@ impl Preflight {
     ) -> Result<PreflightResult, Error> {
         let engine = &self.engine;
         let begun = std::mem::take(&mut self.begun);
-        let not_allowed = self.handover_policy(access).refusals(plan);
+        let not_allowed = engine.handover_policy(access).refusals(plan);
         if !plan.compares && !not_allowed.is_empty() {
             return Err(Error::AdaptersNotAllowed(not_allowed));
         }
@@ -259,13 +259,9 @@ impl Preflight {
     pub(super) fn adapter_access(&self, accepted: &Accepted) -> AdapterAccess {
         AdapterAccess {
             client: self.engine.adapters.clone(),
-            policy: self.handover_policy(&accepted.access),
+            policy: self.engine.handover_policy(&accepted.access),
             decode_revision: revision::plan_of,
         }
-    }
-
-    fn handover_policy(&self, sources: &Clusters<AccessSource>) -> HandoverPolicy {
-        HandoverPolicy::new(sources, &self.engine.adapter_allow, self.engine.callers.impersonates)
     }
 
     async fn check_place_of_revision(
@@ -366,6 +362,12 @@ impl Preflight {
         }
         Error::refuse_unusable(unusable)?;
         Ok(clusters)
+    }
+}
+
+impl Engine {
+    pub(super) fn handover_policy(&self, sources: &Clusters<AccessSource>) -> HandoverPolicy {
+        HandoverPolicy::new(sources, &self.adapter_allow, self.callers.impersonates)
     }
 }
 

@@ -18,7 +18,7 @@ use switchyard_proto::{
 use switchyard_service::budget::Share;
 
 use super::{Accepted, Error, Intake, decode, invalid, restore};
-use crate::policy::request::RequestOrigin;
+use crate::{plan::AddressOrigin, policy::request::RequestOrigin};
 
 /// The field that refusals of a stored plan name.
 const FIELD: &str = "stored.run_id";
@@ -285,6 +285,7 @@ impl Intake {
         let mut accepted = self.rest_of_stored(head, &header, steps)?;
         // The caller has chosen this plan, with the fleet that it had or lacked.
         accepted.plan_mut().options.leave_fleet = true;
+        accepted.plan_mut().address_origin = AddressOrigin::EarlierRequest;
         Ok(accepted)
     }
 
@@ -391,6 +392,7 @@ pub(crate) fn of_rollout(
     shared: Bytes,
     source: Option<v1::PlanSource>,
     access: Option<v1::ClusterAccess>,
+    address_origin: AddressOrigin,
 ) -> Result<Accepted, Error> {
     let steps = split(&shared, Some(&header.clusters))?;
     header.step_count = steps.len() as u32;
@@ -409,6 +411,7 @@ pub(crate) fn of_rollout(
     if let Some(parts) = &mut accepted.parts {
         parts.steps = shared;
     }
+    accepted.plan_mut().address_origin = address_origin;
     Ok(accepted)
 }
 

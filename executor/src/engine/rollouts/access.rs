@@ -1,9 +1,11 @@
 //! The kubeconfigs that a caller has sent for a rollout: whether their tokens last long enough, and
 //! their renewal.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::HashSet,
+    time::{Duration, SystemTime},
+};
 
-use bytes::Bytes;
 use humantime::format_duration;
 use prost::Message as _;
 use switchyard_proto::v1::{self, cluster_access};
@@ -16,11 +18,16 @@ use super::{
 };
 use crate::{
     engine::{
+        callers,
         error::Error,
-        intake::rollout::PartialRolloutRequest,
+        intake::{
+            rollout::{PartialRolloutRequest, Template},
+            stored,
+        },
         permissions::{self, UNNAMED},
     },
     kubernetes::client::access::AccessSource,
+    plan::AddressOrigin,
 };
 
 /// Fails if a token expires before the soaks can end, unless the caller renews it. Each cluster is
@@ -64,8 +71,17 @@ impl Rollouts {
 
         let setup = rollout.setup().await?;
         let mut parts = Vec::new();
+        let mut checked_variants = HashSet::new();
         for (name, source) in access {
-            parts.extend(self.renewed_part(setup, name, source).await?);
+            let Some((position, renewed)) = self.renewal(setup, name, source).await? else {
+                continue;
+            };
+            let variant = setup.targets[position].variant;
+            if callers::name(caller) != setup.author && checked_variants.insert(variant) {
+                self.check_adapters(rollout, variant, renewed.clone()).await?;
+            }
+
+            parts.push((setup::access_part(position), renewed.encode_to_vec().into()));
             tokio::task::yield_now().await;
         }
 
@@ -76,14 +92,14 @@ impl Rollouts {
         Ok(())
     }
 
-    /// Returns the stored part for a new kubeconfig. Returns `None` for the context that the
-    /// cluster already has, so that a caller can send all access of its first request.
-    async fn renewed_part(
+    /// Returns the position of a cluster and its new access. Returns `None` for the context that
+    /// the cluster already has, so that a caller can send all access of its first request.
+    async fn renewal(
         &self,
         setup: &Setup,
         name: &str,
         source: &AccessSource,
-    ) -> Result<Option<(String, Bytes)>, Error> {
+    ) -> Result<Option<(usize, v1::ClusterAccess)>, Error> {
         let Some(position) = setup.targets.iter().position(|target| target.name == name) else {
             return Err(Error::unusable(name, "it is in no stage of the rollout; leave it out"));
         };
@@ -97,7 +113,27 @@ impl Rollouts {
         target.locate(&self.engine, source).await?;
 
         let source = Some(cluster_access::Source::Kubeconfig(text.clone()));
-        let access = v1::ClusterAccess { name: name.to_owned(), source };
-        Ok(Some((setup::access_part(position), access.encode_to_vec().into())))
+        Ok(Some((position, v1::ClusterAccess { name: name.to_owned(), source })))
+    }
+
+    /// Fails if a kubeconfig would go to an adapter that only the rollout's author has named.
+    async fn check_adapters(
+        &self,
+        rollout: &Rollout,
+        variant: u32,
+        access: v1::ClusterAccess,
+    ) -> Result<(), Error> {
+        let Template { header, steps, source } = rollout.part(&setup::plan_part(variant)).await?;
+        let accepted = stored::of_rollout(
+            self.engine.budget.share(usize::MAX),
+            v1::PlanHeader { clusters: vec![access.name.clone()], ..header },
+            steps,
+            source,
+            Some(access),
+            AddressOrigin::EarlierRequest,
+        )?;
+
+        let not_allowed = self.engine.handover_policy(&accepted.access).refusals(&accepted.plan);
+        if not_allowed.is_empty() { Ok(()) } else { Err(Error::AdaptersNotAllowed(not_allowed)) }
     }
 }

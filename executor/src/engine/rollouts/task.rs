@@ -32,6 +32,7 @@ use crate::{
         state::Engine,
     },
     kubernetes::locks::TIMES,
+    plan::AddressOrigin,
     rollout::{
         Purpose, TaskReport,
         outcome::{ClusterChangeState, TaskOutcome},
@@ -208,6 +209,8 @@ impl<'a> RolloutWork<'a> {
             steps,
             source.clone(),
             access,
+            // Another caller's kubeconfig was checked against the adapters when it arrived.
+            AddressOrigin::ThisRequest,
         );
         let mut accepted = accepted.map_err(|error| match error {
             intake::Error::NoRoom(_) => Error::Store(store::Error::Unavailable(error.to_string())),

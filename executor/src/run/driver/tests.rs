@@ -16,8 +16,8 @@ use super::*;
 use crate::{
     actions::UnitSuccess,
     plan::{
-        ClusterIx, DeployedVersion, DirectObject, ManifestHead, ManifestMetadata, RetryPolicy,
-        Step, Variants, Work,
+        AddressOrigin, ClusterIx, DeployedVersion, DirectObject, ManifestHead, ManifestMetadata,
+        RetryPolicy, Step, Variants, Work,
     },
     run::{journal::JournalReader, report::RunIds},
 };
@@ -142,6 +142,7 @@ fn plan(text: &str) -> Arc<Plan> {
         clusters_differ: false,
         versions: vec![DeployedVersion::default(); 2].into(),
         adapters: Vec::new().into(),
+        address_origin: AddressOrigin::ThisRequest,
         instance: String::new(),
         recorded_namespace: None,
         has_outer_id: false,

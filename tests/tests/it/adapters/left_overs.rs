@@ -5,6 +5,7 @@ use serde_json::Value;
 use switchyard_proto::v1::{
     self, DeploymentState, Operation, PlanRequest, Prune, Verdict, execute_request::Part,
 };
+use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     adapter::Adapter,
     client::{self, Outcome},
@@ -267,10 +268,43 @@ async fn kubeconfig_goes_to_no_adapter_that_only_the_cluster_names() {
 
     let refused = client.run(by_name(&design), access.clone()).await.unwrap();
 
-    assert!(failure(&refused).message.contains("only the cluster names this address"));
+    assert!(failure(&refused).message.contains("the request does not name this address"));
     assert_eq!(removals(&adapter), [""; 0]);
     assert_eq!(services.run_with(by_name(&design), access).await.verdict(), Verdict::Succeeded);
     assert_eq!(removals(&adapter), ["mesh"]);
+}
+
+#[tokio::test]
+async fn rollback_and_repair_send_no_kubeconfig_to_an_adapter_that_only_a_revision_names() {
+    let services = Services::scripted().await;
+    let adapter = adapter(&["--ok-nothing"]).await;
+    let design = with_mesh();
+    let executor = services.another_executor().start().await.unwrap();
+    let client = services.client_of(&executor).await;
+    let access = vec![client::kubeconfig("east", services.east().kubeconfig().to_string())];
+    let deployed = client.run(deploy(&design, &adapter), access.clone()).await.unwrap();
+    assert_eq!(deployed.verdict(), Verdict::Succeeded);
+
+    let replay = |revision| {
+        let clusters = vec!["east".into()];
+        let named =
+            v1::NamedDeployment { name: design.id(), clusters, revision, ..Default::default() };
+        Some(v1::StoredPlan { deployment: Some(named), ..Default::default() })
+    };
+    let request = v1::DeployRequest { access, ..Default::default() };
+    let rollback = v1::DeployRequest { rollback: replay(1), ..request.clone() };
+    let repair = v1::DeployRequest { repair: replay(0), ..request };
+
+    for request in [rollback, repair] {
+        let calls_before = adapter.calls().len();
+        let refusal = client.deploy(request.clone()).await.unwrap_err();
+        assert_eq!(reason_and_message(&refusal).0, "ADAPTER_NOT_ALLOWED");
+        assert_eq!(adapter.calls().len(), calls_before);
+
+        let allowed = services.client().await.deploy(request).await.unwrap();
+        assert_eq!(allowed.verdict(), Verdict::Succeeded);
+        assert!(adapter.calls().len() > calls_before);
+    }
 }
 
 #[tokio::test]

@@ -3,13 +3,19 @@
 use futures::TryStreamExt as _;
 use prost::Message as _;
 use switchyard_proto::v1::{
-    self, RolloutState, start_rollout_request::Part, watch_rollout_response::Event,
+    self, AdapterProtocol, RolloutState, start_rollout_request::Part, watch_rollout_response::Event,
 };
 use switchyard_tests::{
+    adapter,
+    client::{self, Client},
     fault::{Fault, Gate, Rule},
-    harness::wait::{eventually, within},
+    harness::{
+        design::Design,
+        services::shared_planner,
+        wait::{eventually, within},
+    },
     programs::Program,
-    rollout::Rollout,
+    rollout::{self, Rollout},
 };
 use tonic::Code;
 
@@ -207,4 +213,38 @@ async fn page_of_a_named_origin_deploys_and_starts_a_rollout() {
     let started = call("switchyard.v1.RolloutService/StartRollout").send(plan.collect()).await;
     let started = v1::StartRolloutResponse::decode(&*started.unwrap()).unwrap().rollout.unwrap();
     assert_eq!((started.state(), started.caller), (RolloutState::Checking, tenant.name));
+}
+
+#[tokio::test]
+async fn kubeconfig_of_another_caller_goes_to_no_adapter_that_only_the_author_named() {
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(fixture.storing(Program::Executor.prepare())).await;
+    let author = fixture.tenant("author", &[], &[]).await;
+    let on_call = fixture.tenant("on-call", &["get", "cancel"], &[]).await;
+    for tenant in [&author, &on_call] {
+        fixture.tenants.grant_kubeconfigs(&tenant.name).await.unwrap();
+    }
+
+    let design = Design::new().mesh("mesh", ("mesh.example/v1", "Mesh"), &[], "{}");
+    let registry = Some(adapter::registry(adapter::free_address().unwrap(), AdapterProtocol::Auto));
+    let request = v1::PlanRequest { registry, ..client::deploy(design.text(), &["east"]) };
+    let fleet = "{clusters: [{name: east}], stages: [{name: all, approval: true}]}";
+    let planner = shared_planner().await.url();
+    let planner = Client::connect(&planner, &planner).await.unwrap();
+    let mut parts = rollout::plan(&planner, request, fleet).await.unwrap();
+    let access = client::kubeconfig("east", fixture.east.kubeconfig().to_string());
+    parts.insert(0, Part::Cluster(access.clone()));
+    let mut rollout = Rollout::start(&connect(&executor, &author).await, parts).await.unwrap();
+    within(rollout.rest()).await.unwrap();
+
+    let renewal = v1::ResumeRolloutRequest {
+        rollout_id: rollout.id.clone(),
+        access: vec![access],
+        only_interrupted: true,
+        ..Default::default()
+    };
+    let renew_as =
+        async |who| connect(&executor, who).await.rollouts().resume_rollout(renewal.clone()).await;
+    refused(renew_as(&on_call).await, (Code::FailedPrecondition, "ADAPTER_NOT_ALLOWED"));
+    renew_as(&author).await.unwrap();
 }
