@@ -170,12 +170,9 @@ impl AdapterTask<'_> {
     ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
         let subject = self.cx.subject(object, cluster);
-        let metadata = match cluster.look::<Bare>(&subject, METADATA_ONLY, deadline).await {
-            Ok(ReadResult::NotThere) => return StateBeforeCall::Absent,
-            Ok(ReadResult::There(Bare { metadata })) => metadata,
-            // The adapter may install the kind, or be the only one that knows it.
-            Err(Unseen::NotServed) => return StateBeforeCall::NoObject,
-            Err(Unseen::Unreadable(verdict)) => return StateBeforeCall::Barred(verdict),
+        let metadata = match existing(cluster.look(&subject, METADATA_ONLY, deadline).await) {
+            Ok(Bare { metadata }) => metadata,
+            Err(state) => return state,
         };
 
         // Whatever is written to an object that is being deleted is lost with it.
@@ -212,28 +209,11 @@ impl AdapterTask<'_> {
         object: &DirectObject,
         deadline: Instant,
     ) -> StateBeforeCall {
-        let cluster = self.cx.cluster(at);
-        let subject = self.cx.subject(object, cluster);
-        match cluster.look::<Value>(&subject, "application/json", deadline).await {
-            Ok(ReadResult::There(live)) => {
-                let metadata = Metadata::of(&live);
-                if self.differing_paths(object, live).is_empty() {
-                    StateBeforeCall::Reserved
-                } else {
-                    StateBeforeCall::there(metadata, None)
-                }
-            }
-            Ok(ReadResult::NotThere) => StateBeforeCall::Absent,
-            Err(Unseen::NotServed) => StateBeforeCall::NoObject,
-            Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
+        match self.compare(at, object, deadline).await {
+            Ok((_, differs)) if differs.is_empty() => StateBeforeCall::Reserved,
+            Ok((metadata, _)) => StateBeforeCall::there(metadata, None),
+            Err(state) => state,
         }
-    }
-
-    /// Returns the declared fields that an object lacks, apart from the ownership metadata.
-    fn differing_paths(&self, object: &DirectObject, live: Value) -> Vec<String> {
-        let differs = self.differs(object, &ownership::without_ownership_metadata(live));
-        let paths = differs.into_iter().map(|field| field.path);
-        paths.filter(|path| !is_ownership_label(path)).collect()
     }
 
     /// Leaves an object of another design as it is, if it matches the declaration.
@@ -244,40 +224,45 @@ impl AdapterTask<'_> {
         other: &str,
         deadline: Instant,
     ) -> StateBeforeCall {
+        let (metadata, differs) = match self.compare(at, object, deadline).await {
+            Ok(compared) => compared,
+            Err(state) => return state,
+        };
+
         let cluster = self.cx.cluster(at);
         let subject = self.cx.subject(object, cluster);
-        match cluster.look::<Value>(&subject, "application/json", deadline).await {
-            Ok(ReadResult::There(live)) => {
-                let metadata = Metadata::of(&live);
-                let differs = self.differing_paths(object, live);
-                let differs: Vec<_> = differs.iter().map(String::as_str).collect();
-                if !differs.is_empty() {
-                    return owned_by(cluster, &subject, other, &differs).await;
-                }
-
-                let Ok(ObjectLocation { subject, resource }) =
-                    &cluster.locate(&subject, deadline).await
-                else {
-                    return StateBeforeCall::Barred(classify::changed_meanwhile(&subject));
-                };
-                let records = MetadataPatcher {
-                    cluster,
-                    subject,
-                    resource,
-                    instance: &self.cx.state.instance,
-                    deadline,
-                };
-                let step = self.order.step.expect("only a step writes its object");
-                let recorded =
-                    record_use(&records, &metadata, (&self.cx.plan, step, object), "").await;
-                recorded.map_or_else(StateBeforeCall::Barred, |_| {
-                    StateBeforeCall::Shared(other.to_owned())
-                })
-            }
-            Ok(ReadResult::NotThere) => StateBeforeCall::Absent,
-            Err(Unseen::NotServed) => StateBeforeCall::NoObject,
-            Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
+        if !differs.is_empty() {
+            let differs: Vec<_> = differs.iter().map(String::as_str).collect();
+            return owned_by(cluster, &subject, other, &differs).await;
         }
+
+        let Ok(ObjectLocation { subject, resource }) = &cluster.locate(&subject, deadline).await
+        else {
+            return StateBeforeCall::Barred(classify::changed_meanwhile(&subject));
+        };
+        let instance = &self.cx.state.instance;
+        let records = MetadataPatcher { cluster, subject, resource, instance, deadline };
+        let step = self.order.step.expect("only a step writes its object");
+        let recorded = record_use(&records, &metadata, (&self.cx.plan, step, object), "").await;
+        recorded.map_or_else(StateBeforeCall::Barred, |_| StateBeforeCall::Shared(other.to_owned()))
+    }
+
+    /// Reads an object. Returns its metadata, and the paths of the declared fields that it lacks,
+    /// apart from the ownership metadata.
+    async fn compare(
+        &self,
+        at: ClusterIx,
+        object: &DirectObject,
+        deadline: Instant,
+    ) -> Result<(Metadata, Vec<String>), StateBeforeCall> {
+        let cluster = self.cx.cluster(at);
+        let subject = self.cx.subject(object, cluster);
+        let live: Value = existing(cluster.look(&subject, "application/json", deadline).await)?;
+
+        let metadata = Metadata::of(&live);
+        let differs = self.differs(object, &ownership::without_ownership_metadata(live));
+        let paths = differs.into_iter().map(|field| field.path);
+        Ok((metadata, paths.filter(|path| !is_ownership_label(path)).collect()))
     }
 
     async fn before_removal(
@@ -347,4 +332,15 @@ async fn owned_by(
 /// Reports whether a field is the ownership label, which always differs between two designs.
 fn is_ownership_label(path: &str) -> bool {
     path.contains(DESIGN_LABEL)
+}
+
+/// Returns the object that a read before a write has found, or else the state of its cluster.
+fn existing<T>(read: Result<ReadResult<T>, Unseen>) -> Result<T, StateBeforeCall> {
+    match read {
+        Ok(ReadResult::There(object)) => Ok(object),
+        Ok(ReadResult::NotThere) => Err(StateBeforeCall::Absent),
+        // The adapter may install the kind, or be the only one that knows it.
+        Err(Unseen::NotServed) => Err(StateBeforeCall::NoObject),
+        Err(Unseen::Unreadable(verdict)) => Err(StateBeforeCall::Barred(verdict)),
+    }
 }
