@@ -17,7 +17,7 @@ use std::collections::HashSet;
 use prost::Message;
 use switchyard_proto::{derived, digest::PlanDigest, v1, v1::design::Source};
 use switchyard_service::{
-    message,
+    dns_name, message,
     message::{
         UserMessage,
         options::{
@@ -32,7 +32,6 @@ use crate::{
     budget::{Budget, Spent},
     document::{Doubt, Limits, Node},
     files::{Handling, Joined, Origins},
-    manifest,
     plan::{
         self, Operation, ParsedInput, Payload, Placement, Plan, PlanOptions, Selection, Step,
         Warning,
@@ -155,7 +154,7 @@ impl Intake {
         }
         let options = self::options(options, &mut mistakes);
 
-        if !instance.is_empty() && !manifest::is_label(&instance) {
+        if !instance.is_empty() && !dns_name::is_label(&instance) {
             let name = quoted(&instance);
             mistakes.add(
                 "instance",
@@ -573,7 +572,7 @@ fn check_name(name: &str, is_by_name: bool, mistakes: &mut Mistakes) {
     let is_valid = if is_by_name {
         name.len() <= 1_024 && !name.contains(char::is_control)
     } else {
-        name.is_empty() || (name.len() <= 63 && name.split('.').all(manifest::is_label))
+        name.is_empty() || (name.len() <= 63 && name.split('.').all(dns_name::is_label))
     };
     if is_valid {
         return;
@@ -609,7 +608,7 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
 
     if options.default_namespace.is_empty() {
         options.default_namespace = "default".into();
-    } else if !manifest::is_label(&options.default_namespace) {
+    } else if !dns_name::is_label(&options.default_namespace) {
         let message = format!(
             "{} is not a valid namespace: use at most 63 lower-case letters, digits and `-`",
             quoted(&options.default_namespace)

@@ -16,7 +16,7 @@ pub(crate) mod yaml_text;
 
 pub(crate) use clean::{Cleaned, Effect, Suspicion, clean, clean_manifest};
 pub(crate) use marks::Marks;
-pub(crate) use name::{Chosen, Rule, choose, is_label};
+pub(crate) use name::{Chosen, Rule, choose};
 pub(crate) use versions::{instead_of, is_custom};
 
 use std::borrow::Cow;

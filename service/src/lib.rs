@@ -16,6 +16,7 @@ pub mod cluster;
 pub mod config;
 mod connection;
 pub mod dial;
+pub mod dns_name;
 pub mod encoding;
 pub mod file;
 mod greeting;

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use switchyard_service::{config::ByteSize, file, program};
+use switchyard_service::{config::ByteSize, dns_name, file, program};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 use crate::{
@@ -66,10 +66,7 @@ impl From<StartError> for program::Error {
 
 /// Parses the name of a namespace: an RFC 1123 label (section 2.1), as Kubernetes requires.
 pub(crate) fn namespace(text: &str) -> Result<String, &'static str> {
-    let is_inside = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let fits = (1..=63).contains(&text.len()) && text.chars().all(is_inside);
-    let is_name = fits && !text.starts_with('-') && !text.ends_with('-');
-    is_name
+    dns_name::is_label(text)
         .then(|| text.to_owned())
         .ok_or("must be the name of a namespace: lower-case letters, digits and dashes")
 }

@@ -1,5 +1,7 @@
 //! Chooses the name of an object.
 
+use switchyard_service::dns_name::{is_label, is_subdomain};
+
 use crate::problem::quoted;
 
 /// Name chosen for an object, and whether it needs a warning.
@@ -112,22 +114,6 @@ pub(crate) fn choose<'a>(display: &'a str, configured: &'a str, rule: &Rule) -> 
     })
 }
 
-fn is_subdomain(name: &str) -> bool {
-    !name.is_empty() && name.len() <= 253 && name.split('.').all(is_dns_part)
-}
-
-fn is_dns_part(part: &str) -> bool {
-    !part.is_empty()
-        && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
-        && !part.starts_with('-')
-        && !part.ends_with('-')
-}
-
-/// Reports whether this is a DNS-1123 label, as a namespace must be.
-pub(crate) fn is_label(name: &str) -> bool {
-    name.len() <= 63 && is_dns_part(name)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -196,15 +182,5 @@ mod tests {
                 .as_deref(),
             Some("a:b")
         );
-    }
-
-    #[test]
-    fn labels_are_what_namespaces_need() {
-        for (name, expected) in
-            [("a", true), ("a-1", true), ("", false), ("A", false), ("a.b", false), ("-a", false)]
-        {
-            assert_eq!(is_label(name), expected, "{name}");
-        }
-        assert!(!is_label(&"a".repeat(64)));
     }
 }

@@ -5,6 +5,8 @@
 //! Anything that may be valid is left to the cluster. Messages contain names of fields, never
 //! values.
 
+use switchyard_service::dns_name::is_label;
+
 use crate::{
     design::kinds::pod_spec,
     document::{At, LazyPath, Map, Node, Path, Value},
@@ -242,7 +244,7 @@ fn container_port_name(node: &Node<'_>) -> Option<&'static str> {
 
 fn service_port_name(node: &Node<'_>) -> Option<&'static str> {
     let name = node.as_str()?;
-    (!name.is_empty() && !super::is_label(name))
+    (!name.is_empty() && !is_label(name))
         .then_some("is not a valid port name: use at most 63 lower-case letters, digits and `-`")
 }
 
@@ -269,7 +271,7 @@ fn number_of_a_port(node: &Node<'_>, least: i64) -> Option<&'static str> {
 /// Reports whether a text is a valid port name (RFC 6335 section 5.1, in lower case).
 fn is_port_name(name: &str) -> bool {
     name.len() <= 15
-        && super::is_label(name)
+        && is_label(name)
         && name.bytes().any(|byte| byte.is_ascii_lowercase())
         && !name.contains("--")
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use itertools::Itertools as _;
-use switchyard_service::message::UserMessage;
+use switchyard_service::{dns_name, message::UserMessage};
 
 use super::{
     BadAddress, Operation, PlanOptions, SetAside, Warning, WarningCode, Warnings,
@@ -956,7 +956,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
 
         let given = manifest::namespace(self.component);
         if let Some(namespace) =
-            given.as_deref().filter(|namespace| direct && !manifest::is_label(namespace))
+            given.as_deref().filter(|namespace| direct && !dns_name::is_label(namespace))
         {
             let message = format!(
                 "{} is not a valid namespace: use at most 63 lower-case letters, digits and `-`",

@@ -10,6 +10,7 @@
 use itertools::Itertools as _;
 use jsonschema::{Draft, PatternOptions, Validator};
 use serde_json::{Map, Value, json};
+use switchyard_service::dns_name::is_subdomain;
 
 use crate::policy::responses::FailureCause;
 
@@ -103,15 +104,6 @@ impl Schema {
         found.truncate(MAX_FINDINGS);
         found
     }
-}
-
-/// Reports whether a text is a DNS-1123 subdomain, as the name of every custom resource must be.
-fn is_subdomain(text: &str) -> bool {
-    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    let is_label = |text: &str| {
-        !text.is_empty() && text.bytes().all(fits) && !text.starts_with('-') && !text.ends_with('-')
-    };
-    text.len() <= 253 && text.split('.').all(is_label)
 }
 
 /// Position in a schema.
