@@ -9,6 +9,7 @@ use switchyard_proto::{
     hooks::{self, Phase},
     references,
 };
+use switchyard_service::dns_name;
 
 use super::{
     DirectObject, ManifestHead, Plan, Work, kind,
@@ -99,7 +100,11 @@ impl Plan {
     /// the application's objects.
     pub(crate) fn home_of_hooks(&self, at: ClusterIx) -> Option<&str> {
         fn count<'a>(objects: impl Iterator<Item = &'a DirectObject>) -> HashMap<&'a str, usize> {
-            objects.filter_map(|object| object.head.metadata.namespace.as_deref()).counts()
+            let named = objects.filter_map(|object| object.head.metadata.namespace.as_deref());
+            let mut counts = named.counts();
+            // A design may name a namespace that cannot exist, and that no request accepts.
+            counts.retain(|namespace, _| dns_name::is_label(namespace));
+            counts
         }
 
         let mut counts = count(self.objects_of(at));

@@ -8,6 +8,7 @@ use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Gate, Rule},
     harness::{
+        design::Design,
         manifests,
         objects::{config_map, with},
         outcomes::left_overs,
@@ -136,6 +137,24 @@ async fn deployment_is_undeployed_with_the_namespace_that_list_shows() {
         assert!(!exists(&testbed, "a"), "{defaults:?}");
         assert!(deployments(&testbed, "").await.is_empty(), "{defaults:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn design_with_an_invalid_namespace_is_listed_in_one_that_an_undeploy_accepts() {
+    let testbed = Testbed::in_memory().await;
+    let design = Design::new()
+        .config_map("a", &testbed.namespace, &[])
+        .config_map("b", "Not Valid", &[])
+        .config_map("c", "Not Valid", &[]);
+    let request =
+        PlanRequest { name: testbed.namespace.clone(), ..client::deploy(design.text(), &["east"]) };
+    testbed.run_design(request).await;
+
+    let listed = deployments(&testbed, "").await;
+
+    assert_eq!(listed[0].namespace, *testbed.namespace);
+    let outcome = testbed.run_design(undeploy_on_east(&testbed, &listed[0].namespace)).await;
+    assert_eq!(ending(&outcome), (Verdict::Succeeded, DeploymentState::Undeployed));
 }
 
 #[tokio::test(start_paused = true)]
