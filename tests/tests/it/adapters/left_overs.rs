@@ -4,6 +4,7 @@ use futures::TryStreamExt as _;
 use serde_json::Value;
 use switchyard_proto::v1::{
     self, DeploymentState, Operation, PlanRequest, Prune, Verdict, execute_request::Part,
+    follow_up::Action,
 };
 use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
@@ -17,6 +18,7 @@ use switchyard_tests::{
         services::Services,
         user::User,
     },
+    sandbox::Folder,
 };
 
 use super::{CONFIG_MAP, MESH, adapter, get, of, stored};
@@ -305,6 +307,33 @@ async fn rollback_and_repair_send_no_kubeconfig_to_an_adapter_that_only_a_revisi
         assert_eq!(allowed.verdict(), Verdict::Succeeded);
         assert!(adapter.calls().len() > calls_before);
     }
+}
+
+#[tokio::test]
+async fn stored_plan_and_follow_up_send_no_kubeconfig_to_the_adapter_of_their_run() {
+    let services = Services::scripted().await;
+    let adapter = adapter(&["--ok-nothing"]).await;
+    let folder = Folder::new("adapters").unwrap();
+    let store = format!("--store=sqlite://{}/runs.db", folder.path().display());
+    let executor = services.another_executor().arg(store).start_serving().await.unwrap();
+    let client = services.client_of(&executor).await;
+    let access = vec![client::kubeconfig("east", services.east().kubeconfig().to_string())];
+    let deployed = client.run(deploy(&with_mesh(), &adapter), access.clone()).await.unwrap();
+    assert_eq!(deployed.verdict(), Verdict::Succeeded);
+
+    let run_id = deployed.summary.run_id;
+    let stored = v1::StoredPlan { run_id: run_id.clone(), ..Default::default() };
+    let follow_up = v1::FollowUp { run_id, action: Some(Action::Prune(Default::default())) };
+    let request = v1::DeployRequest { access, ..Default::default() };
+
+    for request in [
+        v1::DeployRequest { rollback: Some(stored), ..request.clone() },
+        v1::DeployRequest { follow_up: Some(follow_up), ..request },
+    ] {
+        let refusal = client.deploy(request).await.unwrap_err();
+        assert_eq!(reason_and_message(&refusal).0, "ADAPTER_NOT_ALLOWED");
+    }
+    assert_eq!(adapter.calls().len(), 1);
 }
 
 #[tokio::test]

@@ -226,3 +226,26 @@ async fn system_namespace_needs_no_adoption_and_is_written_only_to_change_it() {
         assert_eq!(adapter.calls().len(), calls);
     }
 }
+
+#[tokio::test]
+async fn two_designs_change_one_system_namespace_and_both_are_undeployed() {
+    let adapter = adapter(&[]).await;
+    let labelling = || {
+        let labels = format!("{{metadata: {{labels: {{{}: set}}}}}}", uuid::Uuid::new_v4());
+        Design::new().mesh("kube-public", ("v1", "Namespace"), &[], &labels)
+    };
+    let designs = [labelling(), labelling()];
+    let deploying =
+        |design| PlanRequest { without_revisions: false, ..deploy(design, of(&adapter)) };
+    let by_name = |design| PlanRequest {
+        name: Design::id(design),
+        design: None,
+        ..undeploy(&deploying(design))
+    };
+
+    for request in designs.iter().map(deploying).chain(designs.iter().map(by_name)) {
+        let outcome = run(request).await;
+        assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.events);
+    }
+    assert_eq!(adapter.calls().len(), 2, "the adapter is not asked to delete the Namespace");
+}
