@@ -141,6 +141,11 @@ impl Ledger {
         self.versions(id).iter().any(|version| version.fate != Fate::Deployed)
     }
 
+    /// Reports whether the last run of a job's deployment has certainly stored a revision.
+    pub(super) fn has_stored_last_version(&self, job: &Job) -> bool {
+        self.versions(&Id::of(job)).last().is_some_and(|version| version.is_stored)
+    }
+
     /// Returns the objects of a deployment, if its last run certainly deployed them.
     pub(super) fn current(&self, id: &Id) -> Option<&[Value]> {
         let last = self.versions(id).last()?;

@@ -27,10 +27,15 @@ pub(crate) fn advice(evidence: &Evidence) -> Option<Flag> {
     };
 
     let request = evidence.request;
-    let is_redundant = |flag: Flag| flag == Flag::Adopt && request.has(Flag::TakeOwnership);
+    let is_useless = |flag: Flag| match flag {
+        Flag::Adopt => request.has(Flag::TakeOwnership),
+        // An undeploy advises this flag only for a deploy of something else.
+        Flag::TakeOwnership => request.operation == Operation::Undeploy,
+        _ => false,
+    };
     let mut advised =
         Flag::ADVISABLE.into_iter().filter(|(flag, option)| is_advised(*flag, option));
-    advised.find(|(flag, _)| !request.has(*flag) && !is_redundant(*flag)).map(|(flag, _)| flag)
+    advised.find(|(flag, _)| !request.has(*flag) && !is_useless(*flag)).map(|(flag, _)| flag)
 }
 
 /// Judges the last of the attempts of a request, all of which failed.
@@ -57,7 +62,8 @@ fn cannot_succeed(evidence: &Evidence, ledger: &Ledger) -> bool {
         }
         Operation::Undeploy => names_another_namespace(evidence, ledger),
         // The revision may not exist.
-        Operation::Rollback(_) | Operation::Repair => intended.is_empty(),
+        Operation::Rollback(_) => intended.is_empty(),
+        Operation::Repair => intended.is_empty() || needs_the_files(evidence, ledger),
     };
     is_impossible
         || ledger.involves_broken_image(request)
@@ -74,6 +80,13 @@ fn names_another_namespace(evidence: &Evidence, ledger: &Ledger) -> bool {
     };
 
     job.environment().is_none() && ledger.namespaces_of_namesakes(job).any(is_advised)
+}
+
+/// Reports whether a repair is right to say that the last run stored no revision.
+fn needs_the_files(evidence: &Evidence, ledger: &Ledger) -> bool {
+    let mut complaints = evidence.report.complaints.iter();
+    complaints.any(|text| text.contains("its last run stored none"))
+        && !ledger.has_stored_last_version(&evidence.request.job)
 }
 
 /// Reports whether the run is right to ask for the design of an adapter's component.
