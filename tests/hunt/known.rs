@@ -30,6 +30,14 @@ pub(crate) const FAULTS: &[KnownFault] = &[
         applies: |_| true,
     },
     KnownFault {
+        description: "projects: an older checkout spares an object for an undeployed environment",
+        symptoms: &[Symptom::Stuck],
+        applies: |finding| {
+            request(finding, |request| request.operation == Operation::Undeploy)
+                && complains(finding, "has it in the file")
+        },
+    },
+    KnownFault {
         description: "projects: a rollback advises a flag that it does not have",
         symptoms: &[Symptom::Stuck],
         applies: |finding| {
