@@ -172,7 +172,7 @@ impl AdapterTask<'_> {
         let subject = self.cx.subject(object, cluster);
         let metadata = match existing(cluster.look(&subject, METADATA_ONLY, deadline).await) {
             Ok(Bare { metadata }) => metadata,
-            Err(state) => return state,
+            Err(state) => return *state,
         };
 
         // Whatever is written to an object that is being deleted is lost with it.
@@ -212,7 +212,7 @@ impl AdapterTask<'_> {
         match self.compare(at, object, deadline).await {
             Ok((_, differs)) if differs.is_empty() => StateBeforeCall::Reserved,
             Ok((metadata, _)) => StateBeforeCall::there(metadata, None),
-            Err(state) => state,
+            Err(state) => *state,
         }
     }
 
@@ -226,7 +226,7 @@ impl AdapterTask<'_> {
     ) -> StateBeforeCall {
         let (metadata, differs) = match self.compare(at, object, deadline).await {
             Ok(compared) => compared,
-            Err(state) => return state,
+            Err(state) => return *state,
         };
 
         let cluster = self.cx.cluster(at);
@@ -254,7 +254,7 @@ impl AdapterTask<'_> {
         at: ClusterIx,
         object: &DirectObject,
         deadline: Instant,
-    ) -> Result<(Metadata, Vec<String>), StateBeforeCall> {
+    ) -> Result<(Metadata, Vec<String>), Box<StateBeforeCall>> {
         let cluster = self.cx.cluster(at);
         let subject = self.cx.subject(object, cluster);
         let live: Value = existing(cluster.look(&subject, "application/json", deadline).await)?;
@@ -335,12 +335,12 @@ fn is_ownership_label(path: &str) -> bool {
 }
 
 /// Returns the object that a read before a write has found, or else the state of its cluster.
-fn existing<T>(read: Result<ReadResult<T>, Unseen>) -> Result<T, StateBeforeCall> {
+fn existing<T>(read: Result<ReadResult<T>, Unseen>) -> Result<T, Box<StateBeforeCall>> {
     match read {
         Ok(ReadResult::There(object)) => Ok(object),
-        Ok(ReadResult::NotThere) => Err(StateBeforeCall::Absent),
+        Ok(ReadResult::NotThere) => Err(StateBeforeCall::Absent.into()),
         // The adapter may install the kind, or be the only one that knows it.
-        Err(Unseen::NotServed) => Err(StateBeforeCall::NoObject),
-        Err(Unseen::Unreadable(verdict)) => Err(StateBeforeCall::Barred(verdict)),
+        Err(Unseen::NotServed) => Err(StateBeforeCall::NoObject.into()),
+        Err(Unseen::Unreadable(verdict)) => Err(StateBeforeCall::Barred(verdict).into()),
     }
 }
