@@ -12,6 +12,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut compiler = protox::Compiler::new(["."])?;
     compiler.include_source_info(true).include_imports(true);
     compiler.open_files([
+        "switchyard/v1/chart.proto",
         "switchyard/v1/codes.proto",
         "switchyard/v1/fleet.proto",
         "switchyard/v1/plan.proto",
@@ -28,11 +29,19 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         // Files can have megabytes, and a request is copied when it is planned twice.
         .bytes(".switchyard.v1.File.content")
+        .bytes(".switchyard.v1.ChartInput.archive")
+        .bytes(".switchyard.v1.LookupResult.json")
+        .type_attribute(".switchyard.v1.ChartLookup", "#[derive(PartialOrd, Ord)]")
         .type_attribute(".switchyard.v1.NamedOption", "#[derive(PartialOrd, Ord)]")
         // These hold kubeconfigs, designs, manifests or credentials, which their handwritten Debug
         // leaves out.
         .skip_debug([
             ".switchyard.v1.Chart",
+            ".switchyard.v1.ChartInput",
+            ".switchyard.v1.ClusterValues",
+            ".switchyard.v1.LastRevision",
+            ".switchyard.v1.LookupResult",
+            ".switchyard.v1.ReleaseRevision",
             ".switchyard.v1.Design",
             ".switchyard.v1.Design.source",
             ".switchyard.v1.DirectRoute",

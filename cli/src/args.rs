@@ -629,6 +629,8 @@ impl Input {
             check_schemas: false,
             fleet: None,
             one_plan: false,
+            chart_facts: Vec::new(),
+            assume_lookups_empty: false,
             patches: Vec::new(),
             images: Vec::new(),
             refuse_unknown_fields: false,

@@ -7,26 +7,22 @@
 pub(crate) mod approval;
 mod calls;
 mod chart;
-mod earlier_values;
-mod files;
 mod from_helm;
 pub(crate) mod given;
-mod history;
-mod kept_rendering;
 pub(crate) mod origin;
-mod own_context;
 pub(crate) mod patches;
 mod problems;
-mod rendering;
 mod request;
 pub(crate) mod rollout;
 pub(crate) mod session;
 pub(crate) mod subcommand;
 
 use prost::Message as _;
+use switchyard_planner::{chart::Release, convert::design_of_groups};
 use switchyard_proto::v1::{self, PlanRequest};
+use switchyard_service::digest::{self, Digest};
 
-pub(crate) use self::{calls::Calls, from_helm::refuse_releases};
+pub(crate) use self::calls::Calls;
 use self::{origin::Origin, request::PlannerRequest};
 use crate::{
     args,
@@ -34,10 +30,9 @@ use crate::{
         connect::Planner,
         plan::{self, Plan, Refusal},
     },
-    digest::{self, Digest},
     error::Result,
     input::{
-        chart::{Release, values::Argument},
+        chart::values,
         deployment_source::{ClusterGroup, DeploymentSource},
         download::TlsOptions,
         fleet::{ClusterValueFiles, Fleet},
@@ -123,7 +118,7 @@ impl Deployment<'_> {
             for path in
                 if matches!(source, DeploymentSource::Chart(_)) { files } else { Vec::new() }
             {
-                overrides.push(Argument::read(&path, &TlsOptions::default(), &mut sops).await?);
+                overrides.push(values::read_file(&path, &TlsOptions::default(), &mut sops).await?);
             }
             let secret_values = [common.clone(), sops.take_secret_values()].concat();
             groups.push(ClusterGroup {
@@ -214,7 +209,7 @@ impl Inputs {
                 clusters: group.clusters.clone(),
                 files: [&files[..], &group.files].concat(),
             });
-            request.message.design = Some(files::design(files_by_group.collect()));
+            request.message.design = Some(design_of_groups(files_by_group.collect()));
 
             // Only a deployment checks the namespace setting, so that objects that an earlier
             // release has deployed in conflict with it can still be removed.
@@ -237,15 +232,17 @@ impl Inputs {
         let mut rendered = Vec::new();
         for ClusterGroup { clusters, overrides, .. } in self.groups {
             let provided_apis = source.apis_provided_on(&clusters[0]);
-            let release =
-                Release { provided_apis, ..release_without_cluster(&request.message, overrides) };
-            let manifests = chart
+            let name = or_placeholder(&request.message.name);
+            let namespace = or_placeholder(plan::default_namespace(&request.message));
+            let release = Release::new(name, namespace, overrides, provided_apis);
+
+            let files = chart
                 .render_offline(&release, offline.kube_version.as_deref(), &offline.api_versions)
                 .await?;
-            rendered.push(v1::FileGroup { clusters, files: manifests.into_files() });
+            rendered.push(v1::FileGroup { clusters, files });
         }
 
-        request.message.design = Some(files::design(rendered));
+        request.message.design = Some(design_of_groups(rendered));
         Ok(request)
     }
 }
@@ -263,12 +260,6 @@ fn sources_of_files(groups: &[ClusterGroup]) -> Vec<v1::PlanSource> {
         .collect()
 }
 
-fn release_without_cluster(request: &PlanRequest, overrides: Vec<Argument>) -> Release {
-    let name = or_placeholder(&request.name);
-    let namespace = or_placeholder(plan::default_namespace(request));
-    Release { name, namespace, overrides, ..Release::default() }
-}
-
-fn or_placeholder(text: &str) -> String {
-    if text.is_empty() { PLACEHOLDER } else { text }.to_owned()
+fn or_placeholder(text: &str) -> &str {
+    if text.is_empty() { PLACEHOLDER } else { text }
 }

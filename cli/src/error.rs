@@ -68,12 +68,6 @@ pub(crate) enum Error {
     /// The clusters have no such deployment or revision.
     #[error("{0}")]
     NotFound(String),
-    /// `--from-helm` may have labelled objects before it failed.
-    #[error(
-        "{0}. Objects of the release may have the deployment's label now, and Helm's record \
-         stays; repeat the command"
-    )]
-    Takeover(String),
     #[error("cannot connect to {url}: {cause}")]
     Unreachable { url: String, cause: String },
     #[error("{}", .0.message())]
@@ -109,6 +103,7 @@ impl From<ReadError> for Error {
             ReadError::Program { what, said } => Self::Program { what, said },
             ReadError::Unreadable { path, source } => Self::Unreadable { path, source },
             ReadError::System(cause) => Self::System(cause),
+            ReadError::Rendering(error) => error.into(),
             mistake => Self::Usage(mistake.to_string()),
         }
     }
@@ -208,18 +203,6 @@ impl Error {
         hint.map(String::from)
     }
 
-    /// Keeps a refusal from claiming that nothing was written, if `--from-helm` `has_written`
-    /// before it.
-    pub(crate) fn after_adoption(self, has_written: bool) -> Self {
-        match self {
-            Self::Refused(status) if has_written => {
-                Self::Takeover(format!("the run was refused: {}", status.message()))
-            }
-            Self::Interrupted if has_written => Self::Takeover("interrupted before the run".into()),
-            other => other,
-        }
-    }
-
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Usage(_)
@@ -235,7 +218,7 @@ impl Error {
             | Self::Store(_)
             | Self::Declined
             | Self::System(_) => Exit::Refused,
-            Self::Report { .. } | Self::Output(_) | Self::Takeover(_) => Exit::Failed,
+            Self::Report { .. } | Self::Output(_) => Exit::Failed,
             Self::Lost { .. } => Exit::Indeterminate,
             Self::Interrupted | Self::Detached | Self::Aborted => Exit::Interrupted,
         }

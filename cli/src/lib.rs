@@ -6,7 +6,6 @@ mod client;
 mod commands;
 mod console;
 mod deployment;
-mod digest;
 mod error;
 mod input;
 mod interrupt;

@@ -8,5 +8,5 @@ use std::process::ExitCode;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    switchyard_executor::become_helm().unwrap_or_else(switchyard_cli::main)
+    switchyard_service::helm::become_helm().unwrap_or_else(switchyard_cli::main)
 }

@@ -32,6 +32,7 @@ mod object_dry_run;
 mod output;
 mod pods;
 mod ports;
+pub(crate) mod presence;
 mod prune;
 mod ready_observations;
 mod resumed;

@@ -13,6 +13,7 @@
 
 mod by_name;
 pub(crate) mod callers;
+pub(crate) mod chart_facts;
 mod child;
 mod claims;
 mod cluster;
@@ -33,6 +34,7 @@ mod permissions;
 pub(crate) mod permits;
 mod poll;
 pub(crate) mod preflight;
+mod preview;
 mod queries;
 mod record;
 mod request;

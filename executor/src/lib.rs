@@ -12,7 +12,6 @@ mod clients;
 mod engine;
 #[cfg(test)]
 mod exhaustive;
-mod in_use;
 mod kubernetes;
 mod mask;
 mod pauses;
@@ -39,6 +38,6 @@ pub use crate::{
         flags::Flags,
         server::{run, run_with_planner},
     },
-    clients::{adapter::allow::AddressPattern, helm::become_helm},
+    clients::adapter::allow::AddressPattern,
     policy::proof,
 };

@@ -19,7 +19,7 @@ const PROGRAM: Program = Program {
 };
 
 fn main() -> ExitCode {
-    if let Some(code) = switchyard_executor::become_helm() {
+    if let Some(code) = switchyard_service::helm::become_helm() {
         return code;
     }
     program::main(&PROGRAM, switchyard_executor::run)

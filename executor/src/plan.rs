@@ -479,8 +479,10 @@ impl Plan {
     /// Returns apiVersion and kind of the plan's objects on a cluster, including those that
     /// adapters write.
     pub(crate) fn kinds_on(&self, cluster: ClusterIx) -> impl Iterator<Item = (&str, &str)> {
+        let of_release = self.sources.release_objects_on(cluster).iter();
         self.objects_on(cluster)
             .map(|object| (object.head.api_version.as_str(), object.head.kind.as_str()))
+            .chain(of_release.map(|object| (object.api_version.as_str(), object.kind.as_str())))
     }
 
     /// Returns apiVersion and kind of the objects that the executor writes to a cluster itself,

@@ -1,12 +1,14 @@
 //! Converts between the contract's messages and the planner's own types. Finds all mistakes in a
 //! request outside its design.
 
+mod file_groups;
 mod files_by_cluster;
 mod fleet;
 mod problems;
 mod registry;
 mod structured;
 
+pub use file_groups::{design_of_groups, group_sources, narrow_design, with_files};
 pub(crate) use files_by_cluster::FilesByCluster;
 pub(crate) use fleet::fleet;
 pub use fleet::on_clusters;
@@ -118,6 +120,8 @@ impl Intake {
             fleet: _,
             patches: _,
             images: _,
+            chart_facts: _,
+            assume_lookups_empty: _,
             // These have no effect.
             one_plan: _,
             refuse_ciphertext: _,
@@ -176,8 +180,8 @@ impl Intake {
                 self::files(&files, &name, &mut mistakes);
                 DesignInput::Files(files)
             }
-            // The service replaces `files_by_cluster` with the files of one group.
-            None | Some(Source::FilesByCluster(_)) => {
+            // The service replaces `files_by_cluster` and `chart` with the files of one group.
+            None | Some(Source::FilesByCluster(_) | Source::Chart(_)) => {
                 mistakes.add(
                     "design",
                     "the design is missing; set `document`, `structured` or `files`",
@@ -351,6 +355,7 @@ impl Intake {
             clusters_differ: false,
             versions: Vec::new(),
             has_stages: false,
+            lacks_chart_facts: false,
         };
         Messages { header, steps, encoded: self.encoded }
     }
@@ -607,7 +612,7 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
     }
 
     if options.default_namespace.is_empty() {
-        options.default_namespace = "default".into();
+        options.default_namespace = switchyard_proto::DEFAULT_NAMESPACE.into();
     } else if !dns_name::is_label(&options.default_namespace) {
         let message = format!(
             "{} is not a valid namespace: use at most 63 lower-case letters, digits and `-`",

@@ -12,6 +12,7 @@ mod dialect;
 pub mod form;
 pub mod fuzz;
 mod json;
+pub mod lenient;
 mod limits;
 mod path;
 mod scalar;

@@ -4,10 +4,12 @@
 //! registrant of each component ([`registry`]), orders the components (`graph`), routes them
 //! ([`route`]) and builds their objects (`manifest`). It returns a plan, or every problem of the
 //! design ([`problem`]). [`convert`] maps the contract to the planner's own types, and `service`
-//! serves it over gRPC. The planner connects to no cluster but the one that checks its callers.
+//! serves it over gRPC. A [`chart`] is first rendered with helm. The planner connects to no
+//! cluster but the one that checks its callers.
 
 pub mod archive;
 pub mod budget;
+pub mod chart;
 pub mod convert;
 mod design;
 pub mod document;
@@ -26,12 +28,13 @@ pub mod route;
 mod service;
 mod text;
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Parser;
 use switchyard_service::{
     auth::{Auth, AuthArgs},
     config::ServeArgs,
+    helm::{self, Helm},
     program,
     serve::{Drained, Server},
     shutdown::Shutdown,
@@ -87,6 +90,27 @@ pub struct Flags {
     )]
     pub max_planning_time: Duration,
 
+    /// The helm program (3.16 or later) that renders charts. Default: the one on PATH. Without
+    /// helm, charts are refused.
+    #[arg(long, env = "SWITCHYARD_HELM", value_name = "PATH")]
+    pub helm: Option<PathBuf>,
+
+    /// Refuse charts, so that no caller can make the planner run helm.
+    #[arg(long, env = "SWITCHYARD_NO_CHARTS")]
+    pub no_charts: bool,
+
+    /// Time limit for one call of helm, and for a chart's wait before it is rendered. Rendering a
+    /// chart for all clusters of a request may take three times as long, which should stay
+    /// below the executor's --planner-timeout.
+    #[arg(
+        long,
+        env = "SWITCHYARD_MAX_RENDERING_TIME",
+        value_name = "DURATION",
+        default_value = "15s",
+        value_parser = humantime::parse_duration,
+    )]
+    pub max_rendering_time: Duration,
+
     /// Registrant of models that the registry does not list.
     ///
     /// The name of one of the registry's registrants, or kubernetes to let the executor apply these
@@ -137,12 +161,22 @@ pub struct Services {
     registration: Option<Endpoint>,
     max_message_bytes: usize,
     max_planning_time: Duration,
+    /// `None` with `--no-charts`.
+    charts: Option<Arc<service::Charts>>,
 }
 
 impl Services {
     /// Reads the registry, and opens the port for registrations.
     pub async fn prepare(flags: Flags) -> Result<Self, program::Error> {
         let Flags { serve, registry, max_planning_time, default_registrant, register, .. } = flags;
+        let mut charts = None;
+        if !flags.no_charts {
+            let helm = Helm::of_flag(flags.helm.as_deref())?;
+            charts = Some(Arc::new(service::Charts::new(helm, flags.max_rendering_time)));
+            // In the background, because the folder for temporary files can be large.
+            tokio::task::spawn_blocking(helm::sweep);
+        }
+
         // Templates of Deployments set variables that are not used to the empty string.
         let default_registrant = default_registrant.filter(|name| !name.is_empty());
         let endpoint =
@@ -170,19 +204,28 @@ impl Services {
         };
 
         let max_message_bytes = serve.max_message_bytes();
-        Ok(Self { registry, watch, registration: endpoint, max_message_bytes, max_planning_time })
+        Ok(Self {
+            registry,
+            watch,
+            registration: endpoint,
+            max_message_bytes,
+            max_planning_time,
+            charts,
+        })
     }
 
     /// Returns a function that adds the services to a server. That also returns PlannerService for
     /// calls within the process, which no layer of the server sees.
     pub fn adder(&self) -> impl FnOnce(Server) -> (Server, Routes) + Send + use<> {
         let registry = self.registry.clone();
+        let charts = self.charts.clone();
         let limit = self.max_message_bytes;
         let bounds =
             service::Bounds { limits: Limits::for_bytes(limit), time: self.max_planning_time };
 
         move |server| {
-            let planner = service::Planner::new(registry.clone(), bounds, server.budget());
+            let planner = service::Planner::new(registry.clone(), bounds, server.budget())
+                .with_charts(charts);
             let door = service::Door::new(planner, limit);
             let models = service::Models::server(registry);
             (server.with_rule(METHODS).add(door.clone()).add(models), Routes::new(door).prepare())

@@ -18,5 +18,8 @@ const PROGRAM: Program = Program {
 };
 
 fn main() -> ExitCode {
+    if let Some(code) = switchyard_service::helm::become_helm() {
+        return code;
+    }
     program::main(&PROGRAM, switchyard_planner::run)
 }

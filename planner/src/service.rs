@@ -4,6 +4,7 @@
 //! for a permit of one of the `lanes` and is planned on a blocking thread. Planning stops when it
 //! takes too long, or when the caller has gone.
 
+mod charts;
 mod door;
 mod lanes;
 mod models;
@@ -19,7 +20,7 @@ use switchyard_service::{budget, status, telemetry};
 use tonic::{Request, Response, Status, codegen::BoxStream};
 use tracing::Span;
 
-pub(crate) use self::{door::Door, models::Models};
+pub(crate) use self::{charts::Charts, door::Door, models::Models};
 use self::{
     lanes::Lanes,
     plans::{Planning, Refused},
@@ -41,17 +42,25 @@ pub(crate) struct Planner {
     bounds: Bounds,
     all_requests: budget::Budget,
     lanes: Lanes,
+    /// `None` if charts are refused.
+    charts: Option<Arc<Charts>>,
 }
 
 impl Planner {
     /// Creates a planner. The memory that requests take is drawn from `all_requests`.
     pub(crate) fn new(registry: Shared, bounds: Bounds, all_requests: budget::Budget) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        Self { registry, bounds, all_requests, lanes: Lanes::new(processors, bounds.time) }
+        let lanes = Lanes::new(processors, bounds.time);
+        Self { registry, bounds, all_requests, lanes, charts: None }
+    }
+
+    pub(crate) fn with_charts(self, charts: Option<Arc<Charts>>) -> Self {
+        Self { charts, ..self }
     }
 
     /// Returns the version, features and limits of this planner.
     fn capabilities(&self, max_message_bytes: usize) -> v1::PlannerServiceGetCapabilitiesResponse {
+        let has_helm = self.charts.as_ref().is_some_and(|charts| charts.has_helm());
         v1::PlannerServiceGetCapabilitiesResponse {
             version: switchyard_service::VERSION.into(),
             features: [
@@ -86,8 +95,10 @@ impl Planner {
                 "refuse_unknown_fields",
                 "refuse_ciphertext",
             ]
+            .into_iter()
+            .chain(has_helm.then_some("charts"))
             .map(String::from)
-            .into(),
+            .collect(),
             max_message_bytes: max_message_bytes as u64,
             max_clusters: convert::MOST_CLUSTERS as u32,
             max_planning_time: self.bounds.time.try_into().ok(),
@@ -100,19 +111,19 @@ impl Planner {
         let budget = Arc::new(Budget::of_own_request(bytes));
         // A short fleet file can give each of many clusters its own copy of a large object, and
         // nobody else needs the memory.
-        self.plan(Request::new(request), bytes, budget, Arc::new(Budget::unlimited()))
+        self.plan(Request::new(request), bytes, (budget, Arc::new(Budget::unlimited())), false)
             .await
             .map(Response::into_inner)
     }
 
     /// Plans a request whose encoded size is `bytes`. The plans for clusters that differ are
-    /// charged to `of_response`.
+    /// charged to `of_response`. `lacks_chart_facts` goes into the header.
     async fn plan(
         &self,
         request: Request<PlanRequest>,
         bytes: usize,
-        budget: Arc<Budget>,
-        of_response: Arc<Budget>,
+        (budget, of_response): (Arc<Budget>, Arc<Budget>),
+        lacks_chart_facts: bool,
     ) -> Result<Response<PlanStream>, Status> {
         let traceparent = telemetry::traceparent_for_plan(request.metadata()).unwrap_or_default();
         let request = request.into_inner();
@@ -133,6 +144,7 @@ impl Planner {
                 registry: &registry,
                 limits,
                 traceparent,
+                lacks_chart_facts,
                 budget: &spent,
                 of_response: &of_response,
             };
@@ -151,13 +163,7 @@ impl Planner {
         })?;
         let parts = match planned {
             Ok(parts) => parts,
-            Err(Refused { status, why: Some((why, origins)) }) if problems_as_parts => {
-                let problems = convert::problems(why, origins).map(|problem| Ok(part(problem)));
-                return Ok(Response::new(Box::pin(tokio_stream::iter(
-                    problems.chain([Err(status)]),
-                ))));
-            }
-            Err(Refused { status, .. }) => return Err(status),
+            Err(refused) => return refused.into_stream(problems_as_parts).map(Response::new),
         };
         drop(stop_on_drop);
         let (strategy, plan) = parts;
@@ -184,6 +190,17 @@ impl Drop for StopOnDrop {
 
 /// The parts of a plan in order.
 pub(crate) type PlanStream = BoxStream<PlanResponse>;
+
+impl Refused {
+    /// Returns the problems as parts before the status, if the request asks for that.
+    fn into_stream(self, problems_as_parts: bool) -> Result<PlanStream, Status> {
+        let Some((why, origins)) = self.why.filter(|_| problems_as_parts).map(|why| *why) else {
+            return Err(self.status);
+        };
+        let problems = convert::problems(why, origins).map(|problem| Ok(part(problem)));
+        Ok(Box::pin(tokio_stream::iter(problems.chain([Err(self.status)]))))
+    }
+}
 
 fn part(problem: v1::Problem) -> PlanResponse {
     PlanResponse { part: Some(v1::plan_response::Part::Problem(problem)), ..Default::default() }

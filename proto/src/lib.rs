@@ -11,6 +11,7 @@ pub mod derived;
 pub mod digest;
 pub mod hooks;
 mod kept;
+mod lookups;
 pub mod mask;
 pub mod merge;
 pub mod named_options;
@@ -76,6 +77,20 @@ pub const LONGEST_STEP: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// this limit.
 pub const MAX_CHART_VALUES: usize = 1024 * 1024;
 
+/// Maximum number of distinct `lookup` calls of a chart on one cluster.
+pub const MAX_LOOKUPS: usize = 1_000;
+
+/// Maximum number of times that a chart is rendered for the results of its `lookup` calls. A call
+/// whose arguments depend on an earlier result needs one more round.
+pub const MAX_LOOKUP_ROUNDS: usize = 50;
+
+/// The error for a chart that exceeds [`MAX_LOOKUP_ROUNDS`].
+pub const TOO_MANY_LOOKUP_ROUNDS: &str = "the chart still looks up new objects after 50 renderings; \
+                                          make fewer of its lookups depend on the results of others";
+
+/// The default namespace of a request that names none.
+pub const DEFAULT_NAMESPACE: &str = "default";
+
 /// Number of revisions that Deploy and the command keep by default.
 pub const DEFAULT_HISTORY: u32 = 10;
 
@@ -121,7 +136,7 @@ mod tests {
     fn every_file_of_ours_names_its_packages() {
         let ours: Vec<_> =
             pool().files().filter(|file| file.package_name() == "switchyard.v1").collect();
-        assert_eq!(ours.len(), 8);
+        assert_eq!(ours.len(), 9);
         for file in ours {
             let options = file.file_descriptor_proto().options.clone().unwrap_or_default();
             assert!(

@@ -7,8 +7,9 @@ use itertools::Itertools as _;
 use crate::{
     meshes::{ProcessOamRequest, ProvisionRequest},
     v1::{
-        AdapterRoute, Chart, ClusterAccess, Design, DirectRoute, EncodedPart, ExecuteRequest, File,
-        GetRevisionResponse, Patch, PlanSource, PlanStep, RenderedChart, cluster_access, design,
+        AdapterRoute, Chart, ChartInput, ClusterAccess, ClusterValues, Design, DirectRoute,
+        EncodedPart, ExecuteRequest, File, GetRevisionResponse, LastRevision, LookupResult, Patch,
+        PlanSource, PlanStep, ReleaseRevision, RenderedChart, cluster_access, design,
         execute_request::Part, plan_step::Route,
     },
 };
@@ -85,15 +86,20 @@ macro_rules! debug_with_fields {
 }
 
 debug_with_fields!(AdapterRoute: host, port, clusters, protocol);
+debug_with_fields!(ChartInput: from_helm; size of archive);
 debug_with_fields!(ClusterAccess: name, source);
+debug_with_fields!(ClusterValues: clusters);
 debug_with_fields!(Design: source);
 debug_with_fields!(DirectRoute: clusters; size of manifest);
 debug_with_fields!(File: name; size of content);
 debug_with_fields!(GetRevisionResponse: source);
+debug_with_fields!(LastRevision: error, is_in_place);
+debug_with_fields!(LookupResult: lookup, error; size of json);
 debug_with_fields!(Patch: target);
 debug_with_fields!(PlanSource: clusters, chart);
 debug_with_fields!(ProcessOamRequest: delete_op);
 debug_with_fields!(ProvisionRequest: delete_op);
+debug_with_fields!(ReleaseRevision: number, chart_name, chart_version);
 debug_with_fields!(RenderedChart: name, version);
 
 impl fmt::Debug for Chart {
@@ -123,6 +129,7 @@ impl fmt::Debug for design::Source {
             Self::Structured(_) => f.write_str("Structured(..)"),
             Self::Files(files) => files.fmt(f),
             Self::FilesByCluster(files) => files.fmt(f),
+            Self::Chart(chart) => chart.fmt(f),
         }
     }
 }

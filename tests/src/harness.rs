@@ -14,6 +14,7 @@
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
 
 pub mod api;
+pub mod chart_server;
 pub mod clusters;
 pub mod console;
 pub mod control_planes;

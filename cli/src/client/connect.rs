@@ -11,9 +11,9 @@ use std::{
 use parking_lot::Mutex;
 use switchyard_executor::embedded::{Embedded, Settings, StartError};
 use switchyard_proto::v1::{
-    ExecutorServiceGetCapabilitiesRequest, ExecutorServiceGetCapabilitiesResponse,
-    GetClusterRequest, GetClusterResponse, PlannerServiceGetCapabilitiesRequest,
-    deployment_service_client::DeploymentServiceClient,
+    ChartFacts, ExecutorServiceGetCapabilitiesRequest, ExecutorServiceGetCapabilitiesResponse,
+    GetChartFactsRequest, GetClusterRequest, GetClusterResponse,
+    PlannerServiceGetCapabilitiesRequest, deployment_service_client::DeploymentServiceClient,
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
@@ -69,8 +69,6 @@ pub(crate) struct Executor {
     embedded: Option<Embedded>,
     /// The clients that the command has made, by their contexts.
     clients: Mutex<HashMap<String, Arc<OnceCell<kube::Client>>>>,
-    /// See [`Executor::of_own_contexts`].
-    own: OnceCell<Box<Self>>,
 }
 
 impl Planner {
@@ -202,7 +200,6 @@ impl Executor {
             transport,
             embedded,
             clients: Mutex::default(),
-            own: OnceCell::new(),
         }
     }
 
@@ -341,28 +338,17 @@ impl Executor {
         }
     }
 
-    /// Reports whether using a context may ask a person to log in.
-    pub(crate) fn may_ask_for_login(&self, context: &str) -> bool {
-        self.embedded.as_ref().is_some_and(|embedded| embedded.has_plugin(context))
-    }
-
     /// Returns a client for a cluster of the executor in this process.
     pub(crate) async fn cluster(&self, context: &str) -> Result<kube::Client, NoClient> {
         let embedded = self.embedded.as_ref().ok_or(NoClient::RemoteExecutor)?;
-        Ok(self.client_cell(context).get_or_try_init(|| embedded.client(context)).await?.clone())
+        let cell = self.clients.lock().entry(context.into()).or_default().clone();
+        Ok(cell.get_or_try_init(|| embedded.client(context)).await?.clone())
     }
 
-    /// Returns the place of the client for a context, so that the command makes it once.
-    pub(crate) fn client_cell(&self, context: &str) -> Arc<OnceCell<kube::Client>> {
-        let mut clients = self.clients.lock();
-        clients.entry(context.into()).or_default().clone()
-    }
-
-    /// Returns an executor in this process with the user's kubeconfig, for what a server does not
-    /// tell of its clusters. The kubeconfig is not read before the first call.
-    pub(crate) async fn of_own_contexts(&self) -> Result<&Self> {
-        let starting = async || Box::pin(Self::connecting(None)).await.map(Box::new);
-        Ok(self.own.get_or_try_init(starting).await?)
+    /// Returns the facts about a cluster that a chart is rendered with.
+    pub(crate) async fn chart_facts(&self, request: GetChartFactsRequest) -> Result<ChartFacts> {
+        let response = self.deployments.clone().get_chart_facts(request).await;
+        Ok(response.map_err(Error::Refused)?.into_inner().facts.unwrap_or_default())
     }
 
     /// Returns the version and the APIs of a cluster.

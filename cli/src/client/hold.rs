@@ -12,7 +12,7 @@ use crate::view::{names::target_name, run::Run};
 pub(crate) enum Hold {
     Nothing,
     Digest(String),
-    /// For a preview that has no digest, or after which the command itself changes something.
+    /// For a preview that has no digest, or after which other deployments change objects.
     Tokens(Vec<Expectation>),
 }
 

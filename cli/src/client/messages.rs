@@ -5,32 +5,18 @@ use http::{HeaderMap, Response};
 use http_body_util::BodyExt as _;
 use switchyard_proto::{
     named_options::HasMessages,
-    v1::{NamedOption, Problem, ProblemCode},
+    v1::{Problem, ProblemCode},
 };
-use switchyard_service::{message::UserMessage, status::named_options};
+use switchyard_service::status::named_options;
 use tonic::{Status, body::Body};
 use tonic_types::StatusExt as _;
 
-use crate::view::flags::{flag_of_field, flag_of_option};
+use crate::view::flags::{flag_of_field, replace_options};
 
 /// Returns a response, or a part of one, with flags in its messages.
 pub(crate) fn with_flags<T: HasMessages>(mut response: T) -> T {
     response.visit_messages(&mut replace_options);
     response
-}
-
-/// Returns the text of a message with flags.
-pub(crate) fn text_with_flags(UserMessage { mut text, options }: UserMessage) -> String {
-    replace_options(&mut text, &options);
-    text
-}
-
-fn replace_options(text: &mut String, options: &[NamedOption]) {
-    for option in options {
-        if let Some(flag) = flag_of_option(option) {
-            *text = text.replace(&option.spelling(), &flag);
-        }
-    }
 }
 
 /// Returns a problem with flags in its message and in its hint.

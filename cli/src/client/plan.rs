@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use serde_json::Value;
+use switchyard_planner::convert::with_files;
 use switchyard_proto::{
     hooks,
     merge::clusters_of,
@@ -103,10 +104,29 @@ impl From<Refusal> for Error {
     }
 }
 
-/// Returns a copy of a request with other files.
-pub(crate) fn with_files(request: &PlanRequest, files: Vec<v1::File>) -> PlanRequest {
-    let design = v1::Design { source: Some(v1::design::Source::Files(v1::Files { files })) };
-    PlanRequest { design: Some(design), ..request.clone() }
+/// Returns the request for a plan without files, beside which every object of the deployment is a
+/// left-over.
+pub(crate) fn search_of(request: &PlanRequest) -> PlanRequest {
+    let options = v1::RunOptions {
+        default_namespace: default_namespace(request).into(),
+        prune: v1::Prune::Report.into(),
+        ..v1::RunOptions::default()
+    };
+    PlanRequest {
+        operation: v1::Operation::Deploy.into(),
+        options: Some(options),
+        dry_run: false,
+        without_revisions: true,
+        only: Vec::new(),
+        except: Vec::new(),
+        with_dependencies: false,
+        with_dependents: false,
+        placements: Vec::new(),
+        fleet: None,
+        patches: Vec::new(),
+        images: Vec::new(),
+        ..with_files(request, Vec::new())
+    }
 }
 
 pub(crate) fn default_namespace(request: &PlanRequest) -> &str {
@@ -149,7 +169,9 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
                         PlanPartKind::Step => {
                             plan.add(PlanStep::decode(&*part.bytes).map_err(damaged)?)
                         }
-                        PlanPartKind::Trailer | PlanPartKind::Unspecified => {}
+                        PlanPartKind::Source
+                        | PlanPartKind::Trailer
+                        | PlanPartKind::Unspecified => {}
                     }
                     parts.push(part);
                 }

@@ -1,8 +1,5 @@
-//! Takes the sources of a plan apart by cluster, and puts them together again.
+//! Takes the sources of a plan apart by cluster.
 
-use std::collections::HashMap;
-
-use prost::Message as _;
 use switchyard_proto::v1::PlanSource;
 
 use super::plan::Plan;
@@ -20,18 +17,4 @@ pub(crate) fn by_cluster(plan: &Plan) -> Vec<(String, PlanSource)> {
             )
         })
         .collect()
-}
-
-/// Merges the clusters that have equal sources.
-pub(crate) fn grouped(by_cluster: Vec<(String, PlanSource)>) -> Vec<PlanSource> {
-    let mut sources = Vec::<PlanSource>::new();
-    let mut positions = HashMap::new();
-    for (cluster, source) in by_cluster {
-        let position = *positions.entry(source.encode_to_vec()).or_insert(sources.len());
-        if position == sources.len() {
-            sources.push(source);
-        }
-        sources[position].clusters.push(cluster);
-    }
-    sources
 }

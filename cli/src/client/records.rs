@@ -7,12 +7,12 @@ use switchyard_proto::{
     derived,
     v1::{
         self, DeploymentFilter, GetStatusRequest, GetStatusResponse, ListDeploymentsRequest,
-        ListDeploymentsResponse, PlanRequest,
+        ListDeploymentsResponse,
     },
 };
 use tonic::Status;
 
-use super::{connect::Executor, plan::default_namespace};
+use super::connect::Executor;
 use crate::error::{Error, Result};
 
 pub(crate) async fn list(
@@ -112,33 +112,6 @@ fn not_found(DeploymentFilter { name, clusters, namespace, .. }: &DeploymentFilt
         "there is no deployment {name}{within} on {clusters}; `switchyard list` shows what there \
          is"
     ))
-}
-
-/// Returns the name of the chart's release that a request without files means, and the clusters
-/// that have it. If the clusters cannot be read, its run reports why.
-pub(crate) async fn deployed_chart(
-    executor: &Executor,
-    request: &PlanRequest,
-) -> Option<(String, Vec<String>)> {
-    let mut listed = named_by(executor, request).await;
-    listed.retain(|response| {
-        let mut revisions = response.deployment.iter().flat_map(|deployment| &deployment.revisions);
-        revisions.any(|revision| !revision.chart.is_empty())
-    });
-
-    let name = listed.first()?.deployment.as_ref()?.name.clone();
-    Some((name, listed.into_iter().map(|response| response.cluster).collect()))
-}
-
-async fn named_by(executor: &Executor, request: &PlanRequest) -> Vec<ListDeploymentsResponse> {
-    let filter = DeploymentFilter {
-        clusters: request.clusters.clone(),
-        name: request.name.clone(),
-        instance: Some(request.instance.clone()),
-        namespace: default_namespace(request).to_owned(),
-        ..Default::default()
-    };
-    list(executor, filter).await.unwrap_or_default()
 }
 
 /// Returns the id of a deployment whose input has no id of its own.

@@ -4,7 +4,7 @@ use switchyard_proto::v1;
 pub(crate) use switchyard_service::revisions::ClusterRevision;
 use switchyard_service::revisions::grouped;
 
-use super::messages::text_with_flags;
+use crate::view::flags::text_with_flags;
 
 /// Chooses the revision that was last applied. The error follows the name of the deployment.
 pub(crate) fn current<'a>(

@@ -1,20 +1,21 @@
 //! `diff`, `deploy`, `undeploy` and `test`: from their flags to a deployment, which a session or a
 //! rollout carries out.
 
-use switchyard_proto::v1::{Operation, PlanRequest};
+use switchyard_planner::chart::FromHelm;
+use switchyard_proto::v1::Operation;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     args::{Need, connect},
     client::{connect::Executor, records},
     deployment::{
-        Calls, Deployment, given, patches, refuse_releases,
+        Calls, Deployment, given, patches,
         rollout::start::Staged,
         subcommand::{DeployVerb, Subcommand},
     },
     error::{Error, Exit, Result},
     input::{
-        deployment_source::{DeploymentSource, FromHelm},
+        deployment_source::DeploymentSource,
         fleet::Fleet,
         sops::{Sops, WithoutKey},
     },
@@ -80,9 +81,7 @@ impl Subcommand {
         }
         if let Some(mut chart) = given::chart(input, sops).await? {
             chart.helm.clone_from(&flags.executor.helm);
-            chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
             chart.from_helm = if apply.from_helm { FromHelm::Required } else { FromHelm::No };
-            chart.asks = self.asks();
             chart.gives_version = self.deploys() && apply.app_version.is_none();
             return Ok(DeploymentSource::Chart(chart));
         }
@@ -135,22 +134,6 @@ impl Subcommand {
                 .list_crds(&records::id_of(&request.name, &request.instance), &request.clusters);
         }
         flags.configure(&mut request, apply, remove, matches!(source, DeploymentSource::Name));
-
-        // A failed takeover leaves objects that belong to both the release and the deployment. A
-        // server looks for the release itself.
-        if matches!(source, DeploymentSource::Name)
-            && self.operation() == Operation::Undeploy
-            && !executor.is_server()
-        {
-            let checking = async {
-                let Some((name, clusters)) = records::deployed_chart(executor, &request).await
-                else {
-                    return Ok(());
-                };
-                refuse_releases(executor, &PlanRequest { name, ..request.clone() }, &clusters).await
-            };
-            interruptible(stop, checking).await?;
-        }
         Ok(Deployment { source, fleet, request, sops })
     }
 }

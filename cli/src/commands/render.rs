@@ -59,7 +59,6 @@ async fn of_chart(
     let source = match given::chart(input, &mut sops).await? {
         Some(mut chart) => {
             chart.helm.clone_from(&flags.without_cluster.helm);
-            chart.kubeconfig.clone_from(&flags.without_cluster.kubeconfig);
             DeploymentSource::Chart(chart)
         }
         None => given::files(input, &mut sops).await?,

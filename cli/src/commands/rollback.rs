@@ -8,9 +8,7 @@ use crate::{
     args::{self, Need, connect},
     client::{
         connect::Executor,
-        history,
-        messages::text_with_flags,
-        records,
+        history, records,
         revisions::{self, ClusterRevision},
     },
     deployment::{
@@ -21,7 +19,7 @@ use crate::{
     error::{Error, Exit, Result},
     interrupt::interruptible,
     output::{Screen, html::file::ReportFile},
-    view::names::ROLLBACK_TO,
+    view::{flags::text_with_flags, names::ROLLBACK_TO},
 };
 
 pub(super) async fn run(

@@ -183,6 +183,12 @@ impl CommandFactory for ServeFlags {
                      by colons. Default: KUBECONFIG, or else ~/.kube/config",
                 )
             })
+            .mut_arg("helm", |flag| {
+                flag.long_help(None).help(
+                    "The helm program (3.16 or later) that renders the charts of requests, and \
+                     installs those of the model registry. Default: the one on PATH",
+                )
+            })
             .mut_arg("store", |flag| {
                 flag.help(format!(
                     "Database for runs: sqlite://PATH, postgres://…, or none to keep them in \

@@ -7,7 +7,7 @@ use crate::{
     client::connect::Executor,
     error::{Error, Result},
     input::{
-        chart::values::Values,
+        chart::values,
         deployment_source::{ChartSource, DeploymentSource, read_manifests},
         files,
         fleet::Fleet,
@@ -43,7 +43,7 @@ pub(crate) async fn chart(
     let Some(reference) = chart_reference(input)? else { return Ok(None) };
 
     let options = input.chart.options();
-    let values = Values::read(&options.values, &options.tls, sops).await?;
+    let values = values::read(&options.values, &options.tls, sops).await?;
     Ok(Some(Box::new(ChartSource::new(reference, options, values))))
 }
 

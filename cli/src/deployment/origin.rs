@@ -1,19 +1,14 @@
 //! What the plan of a run comes from, and all that depends on it before and after the run.
 
+use switchyard_planner::{chart::refuse_masked_values, convert::narrow_design};
 use switchyard_proto::v1::{
     FleetInput, Logs, Operation, Outcome, PlanHeader, PlanRequest, Problem, Prune, StoredPlan,
 };
+use switchyard_service::digest::Digest;
 
-use super::{
-    chart::Rendered, files, history::search_of, problems::show_findings, request::PlannerRequest,
-};
+use super::{chart::Rendered, problems::show_findings, request::PlannerRequest};
 use crate::{
-    client::{
-        hold::Hold,
-        mask,
-        plan::{self, Plan, Refusal},
-    },
-    digest::Digest,
+    client::plan::{self, Plan, Refusal, search_of},
     error::{Error, Exit, Result},
     output::{Format, Screen},
     view::{names::target_name, run::Run},
@@ -66,7 +61,7 @@ impl Origin<'_> {
         let mut message = request.message.clone();
         if let Some(mut clusters) = clusters {
             clusters.retain(|cluster| message.clusters.contains(cluster));
-            files::narrow(message.design.get_or_insert_default(), &clusters);
+            narrow_design(message.design.get_or_insert_default(), &clusters);
             message.clusters = clusters;
         }
 
@@ -113,7 +108,7 @@ impl Origin<'_> {
 
                 if plan.header.operation() == Operation::Deploy && !plan.allows_mask {
                     for chart in request.sources.iter().filter_map(|source| source.chart.as_ref()) {
-                        mask::refuse_in_values(&chart.values)?;
+                        refuse_masked_values(&chart.values).map_err(Error::usage)?;
                     }
                 }
                 Ok(Plan { sources: request.sources.clone(), ..plan })
@@ -141,7 +136,7 @@ impl Origin<'_> {
     /// digest cannot be computed.
     pub(crate) async fn digest_of_chart(&self) -> Option<Digest> {
         let Self::Chart(_, rendered) = self else { return None };
-        rendered.chart.digest().await
+        rendered.chart.helm().digest().await
     }
 
     /// Reports whether a release of Helm is taken over, which needs an approval even if no object
@@ -150,13 +145,9 @@ impl Origin<'_> {
         matches!(self, Self::Chart(_, rendered) if rendered.takes_over())
     }
 
-    /// Does what has to come before the run. Reports whether that has written anything.
-    pub(crate) async fn before_run(&self, hold: &mut Hold) -> Result<bool> {
-        let Self::Chart(_, rendered) = self else { return Ok(false) };
-        match hold {
-            Hold::Tokens(expectations) => rendered.before(expectations).await,
-            Hold::Nothing | Hold::Digest(_) => rendered.before(&mut Vec::new()).await,
-        }
+    /// Does what has to come before the run.
+    pub(crate) fn before_run(&self) -> Result<()> {
+        if let Self::Chart(_, rendered) = self { rendered.before() } else { Ok(()) }
     }
 
     /// Returns the exit code of a dry run.
@@ -185,10 +176,6 @@ impl Origin<'_> {
         match self {
             Self::Stored(..) => {
                 note_left_overs(run, screen);
-                exit
-            }
-            Self::Chart(_, rendered) if exit != Exit::Done => {
-                rendered.after_failure(run).await;
                 exit
             }
             _ if exit != Exit::Done => exit,

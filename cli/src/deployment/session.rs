@@ -2,6 +2,7 @@
 
 use std::{cell::RefCell, io::IsTerminal as _};
 
+use switchyard_planner::convert::group_sources;
 use switchyard_proto::v1::{ExecuteResponse, FollowUp, Logs, Operation, PlanSource, PlanStep};
 use tokio_util::sync::CancellationToken;
 
@@ -101,7 +102,7 @@ impl Session<'_> {
         mode: Mode,
     ) -> Result<Exit> {
         self.recording(report.is_some(), &mode).apply(&mut origin);
-        let hold = self.hold_of_flag(&origin)?;
+        let hold = self.hold_of_flag();
         let plan = self.plan(&mut origin, matches!(mode, Mode::DryRun | Mode::Ask(_))).await?;
         match mode {
             Mode::Compare => self.show(&origin, &plan, report, Method::Compare, hold).await,
@@ -118,16 +119,8 @@ impl Session<'_> {
     }
 
     /// Returns what `--digest` holds the run to.
-    pub(super) fn hold_of_flag(&self, origin: &Origin<'_>) -> Result<Hold> {
-        let Some(digest) = &self.digest else { return Ok(Hold::Nothing) };
-        if origin.takes_over() {
-            return Err(Error::Usage(
-                "--from-helm changes objects before the run, which --digest would refuse; leave \
-                 one of them out"
-                    .into(),
-            ));
-        }
-        Ok(Hold::Digest(digest.clone()))
+    pub(super) fn hold_of_flag(&self) -> Hold {
+        self.digest.clone().map_or(Hold::Nothing, Hold::Digest)
     }
 
     pub(crate) fn recording(&self, has_report: bool, mode: &Mode) -> Recording {
@@ -190,7 +183,7 @@ impl Session<'_> {
         terminal: Terminal,
     ) -> Result<Hold> {
         self.show_before_question(&text::changes_of(preview));
-        let hold = if origin.takes_over() { Hold::to_tokens(preview) } else { Hold::to(preview) };
+        let hold = Hold::to(preview);
         check_hold(plan, &hold)?;
 
         if MergedChanges::of(preview).needs_approval() || origin.takes_over() {
@@ -266,13 +259,12 @@ impl Session<'_> {
     }
 
     /// Carries a plan out, unless it would not do what its preview has shown.
-    pub(crate) async fn run(&self, origin: &Origin<'_>, plan: &Plan, mut hold: Hold) -> Ran {
+    pub(crate) async fn run(&self, origin: &Origin<'_>, plan: &Plan, hold: Hold) -> Ran {
         let mut live =
             Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
         let following = async {
-            let has_written = origin.before_run(&mut hold).await?;
-            let followed = self.start(self.call(plan, Method::Execute, hold), &mut live).await;
-            followed.map_err(|error| error.after_adoption(has_written))
+            origin.before_run()?;
+            self.start(self.call(plan, Method::Execute, hold), &mut live).await
         };
         let followed = following.await;
         Ran { events: live.finish(), followed }
@@ -312,7 +304,7 @@ impl Session<'_> {
         for (_, source) in &mut sources {
             source.has_needs = true;
         }
-        plan_sources::grouped(sources)
+        group_sources(sources)
     }
 
     fn call(&self, plan: &Plan, method: Method, hold: Hold) -> RunCall {

@@ -100,10 +100,6 @@ impl Subcommand {
     }
 
     /// Reports whether a deployment waits for the user to approve its preview.
-    pub(crate) fn asks(&self) -> bool {
-        self.deploys() && matches!(self.mode(), Ok(Mode::Ask(_)))
-    }
-
     pub(crate) fn operation(&self) -> Operation {
         match self.verb {
             DeployVerb::Diff | DeployVerb::Deploy(..) => Operation::Deploy,

@@ -7,23 +7,21 @@ use std::{
 };
 
 use memchr::memmem;
+use switchyard_planner::chart::{
+    Api, FromHelm,
+    values::{self, Argument, Values},
+};
 use switchyard_proto::v1;
+use switchyard_service::digest::{self, Digest};
 use tokio::sync::OnceCell;
 
 use super::{
-    chart::{
-        Chart, Helm, Indexes,
-        options::ChartOptions,
-        output::Api,
-        values::{self, Argument, Values},
-    },
+    chart::{self, Chart, Helm, Indexes, options::ChartOptions},
     download::{self, TlsOptions},
     error::ReadError,
     files,
-    home::find_kubeconfig,
     sops::Sops,
 };
-use crate::digest::{self, Digest};
 
 /// Clusters that get the same files, or the same values for a chart.
 #[derive(Clone, Default)]
@@ -71,28 +69,13 @@ pub(crate) struct ChartSource {
     fetched: Arc<OnceCell<Arc<Chart>>>,
     /// Shared by the charts of a project.
     pub(crate) indexes: Option<Arc<Indexes>>,
-    /// The values of `--helm` and `--kubeconfig`.
+    /// The value of `--helm`.
     pub(crate) helm: Option<PathBuf>,
-    pub(crate) kubeconfig: Option<PathBuf>,
     pub(crate) from_helm: FromHelm,
-    /// Whether the user is asked to approve a preview.
-    pub(crate) asks: bool,
     /// Whether the chart's version becomes that of the deployment.
     pub(crate) gives_version: bool,
     /// By cluster, the APIs that other deployments will have added when this one runs.
     pub(crate) provided_apis: HashMap<String, BTreeSet<Api>>,
-    /// What the clusters record of the deployment, if the records have been read already.
-    pub(crate) records: Option<Vec<v1::ListDeploymentsResponse>>,
-}
-
-/// Whether a release of Helm is taken over.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum FromHelm {
-    #[default]
-    No,
-    Required,
-    /// Only some charts of a project may have one.
-    IfPresent,
 }
 
 impl ChartSource {
@@ -105,8 +88,8 @@ impl ChartSource {
     }
 
     async fn fetch_uncached(&self) -> Result<Arc<Chart>, ReadError> {
-        let helm = Helm::new(self.helm.as_deref(), find_kubeconfig(self.kubeconfig.as_deref())?);
-        Chart::fetch(
+        let helm = Helm::new(self.helm.as_deref());
+        chart::fetch(
             helm,
             &self.reference,
             &self.options,

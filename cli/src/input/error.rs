@@ -2,14 +2,13 @@
 
 use std::{io, path::PathBuf};
 
+use switchyard_planner::chart::{self, values::InvalidSetting};
 use switchyard_proto::v1::{File, Problem};
 
 use super::download;
 
 /// The variable with the password for a chart's repository.
 pub(super) const PASSWORD: &str = "SWITCHYARD_REPO_PASSWORD";
-/// Number of characters that the name of a Helm release may have.
-pub(super) const LONGEST_RELEASE: usize = 53;
 const INSTALL_HELM: &str =
     "install Helm 3.16 or later as https://helm.sh/docs/intro/install describes";
 
@@ -74,12 +73,6 @@ pub(crate) enum ReadError {
     )]
     NotAChart { path: String },
     #[error(
-        "the name {0} has {count} characters, and Helm allows a release {LONGEST_RELEASE}; choose \
-         a shorter one",
-        count = .0.len(),
-    )]
-    LongReleaseName(String),
-    #[error(
         "--username needs a password; give it with --password-file, --password-stdin or {PASSWORD}"
     )]
     NoPassword,
@@ -88,12 +81,10 @@ pub(crate) enum ReadError {
          login with `helm repo add`"
     )]
     LoginWithoutRepository { chart: String },
-    #[error("{flag} takes {form}")]
-    InvalidSetting { flag: &'static str, form: &'static str },
-    #[error("helm has printed no release for the chart {chart}")]
-    NoRelease { chart: String },
-    #[error("the chart {chart} renders text that is not UTF-8")]
-    NotText { chart: String },
+    #[error(transparent)]
+    InvalidSetting(#[from] InvalidSetting),
+    #[error("the chart cannot be rendered")]
+    Rendering(chart::Error),
     #[error("--post-renderer {} was not found; name a program on PATH, or its path", .0.display())]
     NoPostRenderer(PathBuf),
     #[error(
@@ -139,5 +130,11 @@ pub(crate) struct InputProblems {
 impl From<Vec<Problem>> for ReadError {
     fn from(problems: Vec<Problem>) -> Self {
         Self::Problems(InputProblems { problems, files: Vec::new() })
+    }
+}
+
+impl From<chart::Error> for ReadError {
+    fn from(error: chart::Error) -> Self {
+        Self::Rendering(error)
     }
 }

@@ -15,13 +15,13 @@ use switchyard_proto::{
     MAX_FLEET_NAME,
     v1::{self, fleet_input::Source},
 };
+use switchyard_service::digest::{self, Digest};
 
 use super::{
     error::{InputProblems, ReadError},
     files,
     home::IN_CLUSTER,
 };
-use crate::digest::{self, Digest};
 
 /// Clusters, and the files with the values that their overrides give a chart.
 pub(crate) struct ClusterValueFiles {

@@ -30,6 +30,7 @@ use std::{
 
 use switchyard_planner::document::{Entry, Map, Node, to_json};
 use switchyard_proto::v1::{Problem, Warning};
+use switchyard_service::digest;
 
 pub(crate) use self::{declared::Declared, describe::Described, files::ProjectFiles};
 use self::{
@@ -44,10 +45,7 @@ use super::decide::{
     ownership::{NO_VALUES, Owner},
     records::NamespacedName,
 };
-use crate::{
-    digest,
-    input::{error::ReadError, fleet::Fleet, listener::Notice},
-};
+use crate::input::{error::ReadError, fleet::Fleet, listener::Notice};
 
 const KEYS: &[&str] = &[
     "name",

@@ -4,6 +4,7 @@ use switchyard_proto::{
     options::{self, DECLARATIONS},
     v1::NamedOption,
 };
+use switchyard_service::message::UserMessage;
 
 /// The fields that have a flag and are not run options.
 const FIELDS: [(&str, &str); 15] = [
@@ -43,17 +44,35 @@ pub(crate) fn flag_of_option(option: &NamedOption) -> Option<String> {
         ("delete_data_of", object) => return Some(format!("--delete-data={object}")),
         ("existing", "EXISTING_ADOPT") => "--existing adopt",
         ("existing", "EXISTING_TAKE_OVER") => "--take-ownership",
+        ("from_helm", _) => "--from-helm",
         ("hooks", "HOOKS_NEVER") => "--no-hooks",
         ("name", _) => {
             "a name after the subcommand, as in `switchyard deploy shop --filename web.yaml`"
         }
         ("on_failure", "ON_FAILURE_ROLL_BACK") => "--on-failure roll-back",
+        ("reset_values", _) => "--reset-values",
         ("revision", _) => "--to",
+        ("values", _) => "--values",
         ("without_revisions", _) => "--history-max 0",
         (name, "" | "true") | (name @ "prune", "PRUNE_DELETE") => return flag_of_field(name),
         _ => return None,
     };
     Some(words.into())
+}
+
+/// Returns the text of a message with flags.
+pub(crate) fn text_with_flags(UserMessage { mut text, options }: UserMessage) -> String {
+    replace_options(&mut text, &options);
+    text
+}
+
+/// Puts flags in place of the options that a text names.
+pub(crate) fn replace_options(text: &mut String, options: &[NamedOption]) {
+    for option in options {
+        if let Some(flag) = flag_of_option(option) {
+            *text = text.replace(&option.spelling(), &flag);
+        }
+    }
 }
 
 /// Returns the fields whose names are no plain words, with their flags.

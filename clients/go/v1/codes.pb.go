@@ -544,6 +544,12 @@ const (
 	// FAILED_PRECONDITION: the deployment's last run was for a newer request. This call has written nothing. Metadata: `run_id` (the
 	// newer run), `cluster`. Give up: make a new request if the older version is still wanted.
 	ErrorReason_ERROR_REASON_REQUEST_SUPERSEDED ErrorReason = 35
+	// FAILED_PRECONDITION: the planner has no usable helm, or was started with `--no-charts`. Report: to the operator of the planner; or
+	// render the chart yourself, and send its manifests.
+	ErrorReason_ERROR_REASON_CHARTS_UNAVAILABLE ErrorReason = 36
+	// FAILED_PRECONDITION: a chart was rendered without the facts about its cluster, or without the results of its lookups. Give up: call
+	// Deploy, or send the facts from GetChartFacts to Plan.
+	ErrorReason_ERROR_REASON_CHART_FACTS_MISSING ErrorReason = 37
 )
 
 // Enum value maps for ErrorReason.
@@ -585,6 +591,8 @@ var (
 		33: "ERROR_REASON_PLANNER_UNUSABLE",
 		34: "ERROR_REASON_REQUEST_TOO_NEW",
 		35: "ERROR_REASON_REQUEST_SUPERSEDED",
+		36: "ERROR_REASON_CHARTS_UNAVAILABLE",
+		37: "ERROR_REASON_CHART_FACTS_MISSING",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                0,
@@ -623,6 +631,8 @@ var (
 		"ERROR_REASON_PLANNER_UNUSABLE":           33,
 		"ERROR_REASON_REQUEST_TOO_NEW":            34,
 		"ERROR_REASON_REQUEST_SUPERSEDED":         35,
+		"ERROR_REASON_CHARTS_UNAVAILABLE":         36,
+		"ERROR_REASON_CHART_FACTS_MISSING":        37,
 	}
 )
 
@@ -750,6 +760,9 @@ const (
 	// and so may an object with the annotation `switchyard.dev/allow-ciphertext: "true"`.
 	// Hint: Decrypt the file with `sops --decrypt`, and send the plain text.
 	ProblemCode_PROBLEM_CODE_VALUE_ENCRYPTED ProblemCode = 28
+	// A chart cannot be unpacked or rendered with these values.
+	// Hint: Correct the chart or its values. `helm template` shows most of these errors too.
+	ProblemCode_PROBLEM_CODE_CHART_INVALID ProblemCode = 29
 )
 
 // Enum value maps for ProblemCode.
@@ -784,6 +797,7 @@ var (
 		26: "PROBLEM_CODE_PATCH_INVALID",
 		27: "PROBLEM_CODE_VALUE_MASKED",
 		28: "PROBLEM_CODE_VALUE_ENCRYPTED",
+		29: "PROBLEM_CODE_CHART_INVALID",
 	}
 	ProblemCode_value = map[string]int32{
 		"PROBLEM_CODE_UNSPECIFIED":                0,
@@ -815,6 +829,7 @@ var (
 		"PROBLEM_CODE_PATCH_INVALID":              26,
 		"PROBLEM_CODE_VALUE_MASKED":               27,
 		"PROBLEM_CODE_VALUE_ENCRYPTED":            28,
+		"PROBLEM_CODE_CHART_INVALID":              29,
 	}
 )
 
@@ -1059,7 +1074,8 @@ const file_switchyard_v1_codes_proto_rawDesc = "" +
 	"\x14KEEP_REASON_DISOWNED\x10\x11\x12\x1c\n" +
 	"\x18KEEP_REASON_NOT_APPROVED\x10\x12\x12\x16\n" +
 	"\x12KEEP_REASON_SPARED\x10\x13\x12\x16\n" +
-	"\x12KEEP_REASON_IN_USE\x10\x14*\xd9\t\n" +
+	"\x12KEEP_REASON_IN_USE\x10\x14*\xa4\n" +
+	"\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bERROR_REASON_DESIGN_INVALID\x10\x01\x12 \n" +
@@ -1097,7 +1113,9 @@ const file_switchyard_v1_codes_proto_rawDesc = "" +
 	" ERROR_REASON_PLANNER_UNAVAILABLE\x10 \x12!\n" +
 	"\x1dERROR_REASON_PLANNER_UNUSABLE\x10!\x12 \n" +
 	"\x1cERROR_REASON_REQUEST_TOO_NEW\x10\"\x12#\n" +
-	"\x1fERROR_REASON_REQUEST_SUPERSEDED\x10#*\xdf\a\n" +
+	"\x1fERROR_REASON_REQUEST_SUPERSEDED\x10#\x12#\n" +
+	"\x1fERROR_REASON_CHARTS_UNAVAILABLE\x10$\x12$\n" +
+	" ERROR_REASON_CHART_FACTS_MISSING\x10%*\xff\a\n" +
 	"\vProblemCode\x12\x1c\n" +
 	"\x18PROBLEM_CODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13PROBLEM_CODE_SYNTAX\x10\x01\x12\x1e\n" +
@@ -1128,7 +1146,8 @@ const file_switchyard_v1_codes_proto_rawDesc = "" +
 	"\x1aPROBLEM_CODE_FLEET_INVALID\x10\x19\x12\x1e\n" +
 	"\x1aPROBLEM_CODE_PATCH_INVALID\x10\x1a\x12\x1d\n" +
 	"\x19PROBLEM_CODE_VALUE_MASKED\x10\x1b\x12 \n" +
-	"\x1cPROBLEM_CODE_VALUE_ENCRYPTED\x10\x1c*\x8f\x06\n" +
+	"\x1cPROBLEM_CODE_VALUE_ENCRYPTED\x10\x1c\x12\x1e\n" +
+	"\x1aPROBLEM_CODE_CHART_INVALID\x10\x1d*\x8f\x06\n" +
 	"\vWarningCode\x12\x1c\n" +
 	"\x18WARNING_CODE_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18WARNING_CODE_NAME_CHOSEN\x10\x01\x12\x1f\n" +

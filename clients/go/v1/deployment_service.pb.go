@@ -554,6 +554,171 @@ func (x *GetClusterResponse) GetWarnings() []string {
 	return nil
 }
 
+// Request for the facts about a cluster that a chart is rendered with.
+type GetChartFactsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the cluster. Required; at most 253 bytes.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// Access to it, as in ListDeploymentsRequest. Absent: its name is a context of the executor's own kubeconfig, or `in-cluster`.
+	Access *ClusterAccess `protobuf:"bytes,2,opt,name=access,proto3" json:"access,omitempty"`
+	// `PlanRequest.name`. Required; at most 1 KiB.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// `PlanRequest.instance`. Empty: the deployment has none. At most 1 KiB.
+	Instance string `protobuf:"bytes,4,opt,name=instance,proto3" json:"instance,omitempty"`
+	// `RunOptions.default_namespace`. Empty: `default`. At most 1 KiB.
+	Namespace string `protobuf:"bytes,5,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// `PlanRequest.operation`. Unspecified: deploy.
+	Operation Operation `protobuf:"varint,6,opt,name=operation,proto3,enum=switchyard.v1.Operation" json:"operation,omitempty"`
+	// `ChartInput.from_helm`. False: the facts include no Helm release.
+	FromHelm bool `protobuf:"varint,7,opt,name=from_helm,json=fromHelm,proto3" json:"from_helm,omitempty"`
+	// Whether the version and the APIs are left out, for a chart that does not use them. False: they are read.
+	WithoutCapabilities bool `protobuf:"varint,8,opt,name=without_capabilities,json=withoutCapabilities,proto3" json:"without_capabilities,omitempty"`
+	// Calls from `PlanResponse.open_lookups`. The facts then contain only the results of these calls, which the caller adds to the
+	// earlier facts. Empty: all facts are read. At most 1,000.
+	Lookups       []*ChartLookup `protobuf:"bytes,9,rep,name=lookups,proto3" json:"lookups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetChartFactsRequest) Reset() {
+	*x = GetChartFactsRequest{}
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetChartFactsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetChartFactsRequest) ProtoMessage() {}
+
+func (x *GetChartFactsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetChartFactsRequest.ProtoReflect.Descriptor instead.
+func (*GetChartFactsRequest) Descriptor() ([]byte, []int) {
+	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *GetChartFactsRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *GetChartFactsRequest) GetAccess() *ClusterAccess {
+	if x != nil {
+		return x.Access
+	}
+	return nil
+}
+
+func (x *GetChartFactsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GetChartFactsRequest) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
+func (x *GetChartFactsRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *GetChartFactsRequest) GetOperation() Operation {
+	if x != nil {
+		return x.Operation
+	}
+	return Operation_OPERATION_UNSPECIFIED
+}
+
+func (x *GetChartFactsRequest) GetFromHelm() bool {
+	if x != nil {
+		return x.FromHelm
+	}
+	return false
+}
+
+func (x *GetChartFactsRequest) GetWithoutCapabilities() bool {
+	if x != nil {
+		return x.WithoutCapabilities
+	}
+	return false
+}
+
+func (x *GetChartFactsRequest) GetLookups() []*ChartLookup {
+	if x != nil {
+		return x.Lookups
+	}
+	return nil
+}
+
+// The facts about a cluster that a chart is rendered with.
+type GetChartFactsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The facts, for `PlanRequest.chart_facts`.
+	Facts         *ChartFacts `protobuf:"bytes,1,opt,name=facts,proto3" json:"facts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetChartFactsResponse) Reset() {
+	*x = GetChartFactsResponse{}
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetChartFactsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetChartFactsResponse) ProtoMessage() {}
+
+func (x *GetChartFactsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetChartFactsResponse.ProtoReflect.Descriptor instead.
+func (*GetChartFactsResponse) Descriptor() ([]byte, []int) {
+	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *GetChartFactsResponse) GetFacts() *ChartFacts {
+	if x != nil {
+		return x.Facts
+	}
+	return nil
+}
+
 // One part of a revision.
 type GetRevisionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -567,7 +732,7 @@ type GetRevisionResponse struct {
 
 func (x *GetRevisionResponse) Reset() {
 	*x = GetRevisionResponse{}
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[7]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +744,7 @@ func (x *GetRevisionResponse) String() string {
 func (*GetRevisionResponse) ProtoMessage() {}
 
 func (x *GetRevisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[7]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +757,7 @@ func (x *GetRevisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRevisionResponse.ProtoReflect.Descriptor instead.
 func (*GetRevisionResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{7}
+	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetRevisionResponse) GetSource() *PlanSource {
@@ -626,13 +791,15 @@ type GetStatusResponse struct {
 	Objects []*ObjectStatus `protobuf:"bytes,6,rep,name=objects,proto3" json:"objects,omitempty"`
 	// Number of objects that were omitted.
 	ObjectsLeftOut uint32 `protobuf:"varint,7,opt,name=objects_left_out,json=objectsLeftOut,proto3" json:"objects_left_out,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The addresses of its LoadBalancer Services, Ingresses and Gateways, except for left-overs. At most 100, with a warning if it has more.
+	Addresses     []*Address `protobuf:"bytes,8,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[8]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -644,7 +811,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[8]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -657,7 +824,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{8}
+	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetStatusResponse) GetCluster() string {
@@ -707,6 +874,96 @@ func (x *GetStatusResponse) GetObjectsLeftOut() uint32 {
 		return x.ObjectsLeftOut
 	}
 	return 0
+}
+
+func (x *GetStatusResponse) GetAddresses() []*Address {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+// An address at which clients outside the cluster reach a deployment.
+type Address struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The Service, Ingress or Gateway.
+	Object *ObjectRef `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// Host name or IP address. It may be a wildcard such as `*.example.com`. Secret values are masked.
+	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// Port number.
+	Port uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
+	// Such as `https://shop.example.com/api`. Empty if the port is not known to serve HTTP or HTTPS, or `host` is not a single host.
+	Url string `protobuf:"bytes,4,opt,name=url,proto3" json:"url,omitempty"`
+	// The IP addresses or host names that the cluster has assigned to the object. A DNS record for `host` must point to them. Empty if
+	// none is assigned yet.
+	LoadBalancers []string `protobuf:"bytes,5,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Address) Reset() {
+	*x = Address{}
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Address) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Address) ProtoMessage() {}
+
+func (x *Address) ProtoReflect() protoreflect.Message {
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Address.ProtoReflect.Descriptor instead.
+func (*Address) Descriptor() ([]byte, []int) {
+	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Address) GetObject() *ObjectRef {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *Address) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *Address) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *Address) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *Address) GetLoadBalancers() []string {
+	if x != nil {
+		return x.LoadBalancers
+	}
+	return nil
 }
 
 // A design, or one copy of it, on one cluster. Of one that an earlier release has deployed, only id, version, time, run and state
@@ -762,7 +1019,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[9]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +1031,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[9]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +1044,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{9}
+	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Deployment) GetDesignId() string {
@@ -957,7 +1214,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[10]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1226,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[10]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1239,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{10}
+	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Revision) GetNumber() uint32 {
@@ -1094,7 +1351,7 @@ type ObjectStatus struct {
 
 func (x *ObjectStatus) Reset() {
 	*x = ObjectStatus{}
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[11]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1363,7 @@ func (x *ObjectStatus) String() string {
 func (*ObjectStatus) ProtoMessage() {}
 
 func (x *ObjectStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[11]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1376,7 @@ func (x *ObjectStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectStatus.ProtoReflect.Descriptor instead.
 func (*ObjectStatus) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{11}
+	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ObjectStatus) GetObject() *ObjectRef {
@@ -1193,7 +1450,7 @@ type ForeignChange struct {
 
 func (x *ForeignChange) Reset() {
 	*x = ForeignChange{}
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[12]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1205,7 +1462,7 @@ func (x *ForeignChange) String() string {
 func (*ForeignChange) ProtoMessage() {}
 
 func (x *ForeignChange) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[12]
+	mi := &file_switchyard_v1_deployment_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1218,7 +1475,7 @@ func (x *ForeignChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignChange.ProtoReflect.Descriptor instead.
 func (*ForeignChange) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{12}
+	return file_switchyard_v1_deployment_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ForeignChange) GetOwner() *FieldOwner {
@@ -1246,7 +1503,7 @@ var File_switchyard_v1_deployment_service_proto protoreflect.FileDescriptor
 
 const file_switchyard_v1_deployment_service_proto_rawDesc = "" +
 	"\n" +
-	"&switchyard/v1/deployment_service.proto\x12\rswitchyard.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a$switchyard/v1/executor_service.proto\"\x8e\x02\n" +
+	"&switchyard/v1/deployment_service.proto\x12\rswitchyard.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19switchyard/v1/chart.proto\x1a$switchyard/v1/executor_service.proto\x1a\x18switchyard/v1/plan.proto\"\x8e\x02\n" +
 	"\x10DeploymentFilter\x12\x1a\n" +
 	"\bclusters\x18\x01 \x03(\tR\bclusters\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -1282,10 +1539,22 @@ const file_switchyard_v1_deployment_service_proto_rawDesc = "" +
 	"\x12GetClusterResponse\x124\n" +
 	"\acluster\x18\x01 \x01(\v2\x1a.switchyard.v1.ClusterInfoR\acluster\x12!\n" +
 	"\fapi_versions\x18\x02 \x03(\tR\vapiVersions\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"i\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xf2\x02\n" +
+	"\x14GetChartFactsRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x124\n" +
+	"\x06access\x18\x02 \x01(\v2\x1c.switchyard.v1.ClusterAccessR\x06access\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1a\n" +
+	"\binstance\x18\x04 \x01(\tR\binstance\x12\x1c\n" +
+	"\tnamespace\x18\x05 \x01(\tR\tnamespace\x126\n" +
+	"\toperation\x18\x06 \x01(\x0e2\x18.switchyard.v1.OperationR\toperation\x12\x1b\n" +
+	"\tfrom_helm\x18\a \x01(\bR\bfromHelm\x121\n" +
+	"\x14without_capabilities\x18\b \x01(\bR\x13withoutCapabilities\x124\n" +
+	"\alookups\x18\t \x03(\v2\x1a.switchyard.v1.ChartLookupR\alookups\"H\n" +
+	"\x15GetChartFactsResponse\x12/\n" +
+	"\x05facts\x18\x01 \x01(\v2\x19.switchyard.v1.ChartFactsR\x05facts\"i\n" +
 	"\x13GetRevisionResponse\x121\n" +
 	"\x06source\x18\x01 \x01(\v2\x19.switchyard.v1.PlanSourceR\x06source\x12\x1f\n" +
-	"\bmanifest\x18\x02 \x01(\tB\x03\x80\x01\x01R\bmanifest\"\xaa\x02\n" +
+	"\bmanifest\x18\x02 \x01(\tB\x03\x80\x01\x01R\bmanifest\"\xe0\x02\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x129\n" +
 	"\n" +
@@ -1295,7 +1564,14 @@ const file_switchyard_v1_deployment_service_proto_rawDesc = "" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12-\n" +
 	"\x06health\x18\x05 \x01(\x0e2\x15.switchyard.v1.HealthR\x06health\x125\n" +
 	"\aobjects\x18\x06 \x03(\v2\x1b.switchyard.v1.ObjectStatusR\aobjects\x12(\n" +
-	"\x10objects_left_out\x18\a \x01(\rR\x0eobjectsLeftOut\"\xe7\x05\n" +
+	"\x10objects_left_out\x18\a \x01(\rR\x0eobjectsLeftOut\x124\n" +
+	"\taddresses\x18\b \x03(\v2\x16.switchyard.v1.AddressR\taddresses\"\x9c\x01\n" +
+	"\aAddress\x120\n" +
+	"\x06object\x18\x01 \x01(\v2\x18.switchyard.v1.ObjectRefR\x06object\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
+	"\x04port\x18\x03 \x01(\rR\x04port\x12\x10\n" +
+	"\x03url\x18\x04 \x01(\tR\x03url\x12%\n" +
+	"\x0eload_balancers\x18\x05 \x03(\tR\rloadBalancers\"\xe7\x05\n" +
 	"\n" +
 	"Deployment\x12\x1b\n" +
 	"\tdesign_id\x18\x01 \x01(\tR\bdesignId\x12\x12\n" +
@@ -1359,13 +1635,14 @@ const file_switchyard_v1_deployment_service_proto_rawDesc = "" +
 	"\x12HEALTH_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eHEALTH_HEALTHY\x10\x01\x12\x14\n" +
 	"\x10HEALTH_UNHEALTHY\x10\x02\x12\x12\n" +
-	"\x0eHEALTH_UNKNOWN\x10\x032\xf4\x02\n" +
+	"\x0eHEALTH_UNKNOWN\x10\x032\xd0\x03\n" +
 	"\x11DeploymentService\x12b\n" +
 	"\x0fListDeployments\x12%.switchyard.v1.ListDeploymentsRequest\x1a&.switchyard.v1.ListDeploymentsResponse0\x01\x12P\n" +
 	"\tGetStatus\x12\x1f.switchyard.v1.GetStatusRequest\x1a .switchyard.v1.GetStatusResponse0\x01\x12V\n" +
 	"\vGetRevision\x12!.switchyard.v1.GetRevisionRequest\x1a\".switchyard.v1.GetRevisionResponse0\x01\x12Q\n" +
 	"\n" +
-	"GetCluster\x12 .switchyard.v1.GetClusterRequest\x1a!.switchyard.v1.GetClusterResponseBq\n" +
+	"GetCluster\x12 .switchyard.v1.GetClusterRequest\x1a!.switchyard.v1.GetClusterResponse\x12Z\n" +
+	"\rGetChartFacts\x12#.switchyard.v1.GetChartFactsRequest\x1a$.switchyard.v1.GetChartFactsResponseBq\n" +
 	"\x11dev.switchyard.v1P\x01Z)switchyard.dev/switchyard/v1;switchyardv1\xaa\x02\rSwitchyard.V1\xca\x02\rSwitchyard\\V1\xea\x02\x0eSwitchyard::V1b\x06proto3"
 
 var (
@@ -1381,7 +1658,7 @@ func file_switchyard_v1_deployment_service_proto_rawDescGZIP() []byte {
 }
 
 var file_switchyard_v1_deployment_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_switchyard_v1_deployment_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_switchyard_v1_deployment_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_switchyard_v1_deployment_service_proto_goTypes = []any{
 	(Health)(0),                     // 0: switchyard.v1.Health
 	(*DeploymentFilter)(nil),        // 1: switchyard.v1.DeploymentFilter
@@ -1391,65 +1668,79 @@ var file_switchyard_v1_deployment_service_proto_goTypes = []any{
 	(*GetRevisionRequest)(nil),      // 5: switchyard.v1.GetRevisionRequest
 	(*GetClusterRequest)(nil),       // 6: switchyard.v1.GetClusterRequest
 	(*GetClusterResponse)(nil),      // 7: switchyard.v1.GetClusterResponse
-	(*GetRevisionResponse)(nil),     // 8: switchyard.v1.GetRevisionResponse
-	(*GetStatusResponse)(nil),       // 9: switchyard.v1.GetStatusResponse
-	(*Deployment)(nil),              // 10: switchyard.v1.Deployment
-	(*Revision)(nil),                // 11: switchyard.v1.Revision
-	(*ObjectStatus)(nil),            // 12: switchyard.v1.ObjectStatus
-	(*ForeignChange)(nil),           // 13: switchyard.v1.ForeignChange
-	nil,                             // 14: switchyard.v1.DeploymentFilter.LabelsEntry
-	nil,                             // 15: switchyard.v1.Deployment.LabelsEntry
-	(*ClusterAccess)(nil),           // 16: switchyard.v1.ClusterAccess
-	(*StoredRevision)(nil),          // 17: switchyard.v1.StoredRevision
-	(*ClusterInfo)(nil),             // 18: switchyard.v1.ClusterInfo
-	(*PlanSource)(nil),              // 19: switchyard.v1.PlanSource
-	(*timestamppb.Timestamp)(nil),   // 20: google.protobuf.Timestamp
-	(DeploymentState)(0),            // 21: switchyard.v1.DeploymentState
-	(*ObjectRef)(nil),               // 22: switchyard.v1.ObjectRef
-	(Readiness)(0),                  // 23: switchyard.v1.Readiness
-	(*Cause)(nil),                   // 24: switchyard.v1.Cause
-	(*FieldOwner)(nil),              // 25: switchyard.v1.FieldOwner
+	(*GetChartFactsRequest)(nil),    // 8: switchyard.v1.GetChartFactsRequest
+	(*GetChartFactsResponse)(nil),   // 9: switchyard.v1.GetChartFactsResponse
+	(*GetRevisionResponse)(nil),     // 10: switchyard.v1.GetRevisionResponse
+	(*GetStatusResponse)(nil),       // 11: switchyard.v1.GetStatusResponse
+	(*Address)(nil),                 // 12: switchyard.v1.Address
+	(*Deployment)(nil),              // 13: switchyard.v1.Deployment
+	(*Revision)(nil),                // 14: switchyard.v1.Revision
+	(*ObjectStatus)(nil),            // 15: switchyard.v1.ObjectStatus
+	(*ForeignChange)(nil),           // 16: switchyard.v1.ForeignChange
+	nil,                             // 17: switchyard.v1.DeploymentFilter.LabelsEntry
+	nil,                             // 18: switchyard.v1.Deployment.LabelsEntry
+	(*ClusterAccess)(nil),           // 19: switchyard.v1.ClusterAccess
+	(*StoredRevision)(nil),          // 20: switchyard.v1.StoredRevision
+	(*ClusterInfo)(nil),             // 21: switchyard.v1.ClusterInfo
+	(Operation)(0),                  // 22: switchyard.v1.Operation
+	(*ChartLookup)(nil),             // 23: switchyard.v1.ChartLookup
+	(*ChartFacts)(nil),              // 24: switchyard.v1.ChartFacts
+	(*PlanSource)(nil),              // 25: switchyard.v1.PlanSource
+	(*ObjectRef)(nil),               // 26: switchyard.v1.ObjectRef
+	(*timestamppb.Timestamp)(nil),   // 27: google.protobuf.Timestamp
+	(DeploymentState)(0),            // 28: switchyard.v1.DeploymentState
+	(Readiness)(0),                  // 29: switchyard.v1.Readiness
+	(*Cause)(nil),                   // 30: switchyard.v1.Cause
+	(*FieldOwner)(nil),              // 31: switchyard.v1.FieldOwner
 }
 var file_switchyard_v1_deployment_service_proto_depIdxs = []int32{
-	14, // 0: switchyard.v1.DeploymentFilter.labels:type_name -> switchyard.v1.DeploymentFilter.LabelsEntry
+	17, // 0: switchyard.v1.DeploymentFilter.labels:type_name -> switchyard.v1.DeploymentFilter.LabelsEntry
 	1,  // 1: switchyard.v1.ListDeploymentsRequest.filter:type_name -> switchyard.v1.DeploymentFilter
-	16, // 2: switchyard.v1.ListDeploymentsRequest.access:type_name -> switchyard.v1.ClusterAccess
-	10, // 3: switchyard.v1.ListDeploymentsResponse.deployment:type_name -> switchyard.v1.Deployment
+	19, // 2: switchyard.v1.ListDeploymentsRequest.access:type_name -> switchyard.v1.ClusterAccess
+	13, // 3: switchyard.v1.ListDeploymentsResponse.deployment:type_name -> switchyard.v1.Deployment
 	1,  // 4: switchyard.v1.GetStatusRequest.filter:type_name -> switchyard.v1.DeploymentFilter
-	16, // 5: switchyard.v1.GetStatusRequest.access:type_name -> switchyard.v1.ClusterAccess
-	17, // 6: switchyard.v1.GetRevisionRequest.revision:type_name -> switchyard.v1.StoredRevision
-	16, // 7: switchyard.v1.GetRevisionRequest.access:type_name -> switchyard.v1.ClusterAccess
-	16, // 8: switchyard.v1.GetClusterRequest.access:type_name -> switchyard.v1.ClusterAccess
-	18, // 9: switchyard.v1.GetClusterResponse.cluster:type_name -> switchyard.v1.ClusterInfo
-	19, // 10: switchyard.v1.GetRevisionResponse.source:type_name -> switchyard.v1.PlanSource
-	10, // 11: switchyard.v1.GetStatusResponse.deployment:type_name -> switchyard.v1.Deployment
-	0,  // 12: switchyard.v1.GetStatusResponse.health:type_name -> switchyard.v1.Health
-	12, // 13: switchyard.v1.GetStatusResponse.objects:type_name -> switchyard.v1.ObjectStatus
-	15, // 14: switchyard.v1.Deployment.labels:type_name -> switchyard.v1.Deployment.LabelsEntry
-	20, // 15: switchyard.v1.Deployment.time:type_name -> google.protobuf.Timestamp
-	21, // 16: switchyard.v1.Deployment.state:type_name -> switchyard.v1.DeploymentState
-	11, // 17: switchyard.v1.Deployment.revisions:type_name -> switchyard.v1.Revision
-	21, // 18: switchyard.v1.Revision.state:type_name -> switchyard.v1.DeploymentState
-	20, // 19: switchyard.v1.Revision.time:type_name -> google.protobuf.Timestamp
-	22, // 20: switchyard.v1.ObjectStatus.object:type_name -> switchyard.v1.ObjectRef
-	0,  // 21: switchyard.v1.ObjectStatus.health:type_name -> switchyard.v1.Health
-	23, // 22: switchyard.v1.ObjectStatus.readiness:type_name -> switchyard.v1.Readiness
-	13, // 23: switchyard.v1.ObjectStatus.changed_by:type_name -> switchyard.v1.ForeignChange
-	24, // 24: switchyard.v1.ObjectStatus.container_log:type_name -> switchyard.v1.Cause
-	25, // 25: switchyard.v1.ForeignChange.owner:type_name -> switchyard.v1.FieldOwner
-	2,  // 26: switchyard.v1.DeploymentService.ListDeployments:input_type -> switchyard.v1.ListDeploymentsRequest
-	4,  // 27: switchyard.v1.DeploymentService.GetStatus:input_type -> switchyard.v1.GetStatusRequest
-	5,  // 28: switchyard.v1.DeploymentService.GetRevision:input_type -> switchyard.v1.GetRevisionRequest
-	6,  // 29: switchyard.v1.DeploymentService.GetCluster:input_type -> switchyard.v1.GetClusterRequest
-	3,  // 30: switchyard.v1.DeploymentService.ListDeployments:output_type -> switchyard.v1.ListDeploymentsResponse
-	9,  // 31: switchyard.v1.DeploymentService.GetStatus:output_type -> switchyard.v1.GetStatusResponse
-	8,  // 32: switchyard.v1.DeploymentService.GetRevision:output_type -> switchyard.v1.GetRevisionResponse
-	7,  // 33: switchyard.v1.DeploymentService.GetCluster:output_type -> switchyard.v1.GetClusterResponse
-	30, // [30:34] is the sub-list for method output_type
-	26, // [26:30] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	19, // 5: switchyard.v1.GetStatusRequest.access:type_name -> switchyard.v1.ClusterAccess
+	20, // 6: switchyard.v1.GetRevisionRequest.revision:type_name -> switchyard.v1.StoredRevision
+	19, // 7: switchyard.v1.GetRevisionRequest.access:type_name -> switchyard.v1.ClusterAccess
+	19, // 8: switchyard.v1.GetClusterRequest.access:type_name -> switchyard.v1.ClusterAccess
+	21, // 9: switchyard.v1.GetClusterResponse.cluster:type_name -> switchyard.v1.ClusterInfo
+	19, // 10: switchyard.v1.GetChartFactsRequest.access:type_name -> switchyard.v1.ClusterAccess
+	22, // 11: switchyard.v1.GetChartFactsRequest.operation:type_name -> switchyard.v1.Operation
+	23, // 12: switchyard.v1.GetChartFactsRequest.lookups:type_name -> switchyard.v1.ChartLookup
+	24, // 13: switchyard.v1.GetChartFactsResponse.facts:type_name -> switchyard.v1.ChartFacts
+	25, // 14: switchyard.v1.GetRevisionResponse.source:type_name -> switchyard.v1.PlanSource
+	13, // 15: switchyard.v1.GetStatusResponse.deployment:type_name -> switchyard.v1.Deployment
+	0,  // 16: switchyard.v1.GetStatusResponse.health:type_name -> switchyard.v1.Health
+	15, // 17: switchyard.v1.GetStatusResponse.objects:type_name -> switchyard.v1.ObjectStatus
+	12, // 18: switchyard.v1.GetStatusResponse.addresses:type_name -> switchyard.v1.Address
+	26, // 19: switchyard.v1.Address.object:type_name -> switchyard.v1.ObjectRef
+	18, // 20: switchyard.v1.Deployment.labels:type_name -> switchyard.v1.Deployment.LabelsEntry
+	27, // 21: switchyard.v1.Deployment.time:type_name -> google.protobuf.Timestamp
+	28, // 22: switchyard.v1.Deployment.state:type_name -> switchyard.v1.DeploymentState
+	14, // 23: switchyard.v1.Deployment.revisions:type_name -> switchyard.v1.Revision
+	28, // 24: switchyard.v1.Revision.state:type_name -> switchyard.v1.DeploymentState
+	27, // 25: switchyard.v1.Revision.time:type_name -> google.protobuf.Timestamp
+	26, // 26: switchyard.v1.ObjectStatus.object:type_name -> switchyard.v1.ObjectRef
+	0,  // 27: switchyard.v1.ObjectStatus.health:type_name -> switchyard.v1.Health
+	29, // 28: switchyard.v1.ObjectStatus.readiness:type_name -> switchyard.v1.Readiness
+	16, // 29: switchyard.v1.ObjectStatus.changed_by:type_name -> switchyard.v1.ForeignChange
+	30, // 30: switchyard.v1.ObjectStatus.container_log:type_name -> switchyard.v1.Cause
+	31, // 31: switchyard.v1.ForeignChange.owner:type_name -> switchyard.v1.FieldOwner
+	2,  // 32: switchyard.v1.DeploymentService.ListDeployments:input_type -> switchyard.v1.ListDeploymentsRequest
+	4,  // 33: switchyard.v1.DeploymentService.GetStatus:input_type -> switchyard.v1.GetStatusRequest
+	5,  // 34: switchyard.v1.DeploymentService.GetRevision:input_type -> switchyard.v1.GetRevisionRequest
+	6,  // 35: switchyard.v1.DeploymentService.GetCluster:input_type -> switchyard.v1.GetClusterRequest
+	8,  // 36: switchyard.v1.DeploymentService.GetChartFacts:input_type -> switchyard.v1.GetChartFactsRequest
+	3,  // 37: switchyard.v1.DeploymentService.ListDeployments:output_type -> switchyard.v1.ListDeploymentsResponse
+	11, // 38: switchyard.v1.DeploymentService.GetStatus:output_type -> switchyard.v1.GetStatusResponse
+	10, // 39: switchyard.v1.DeploymentService.GetRevision:output_type -> switchyard.v1.GetRevisionResponse
+	7,  // 40: switchyard.v1.DeploymentService.GetCluster:output_type -> switchyard.v1.GetClusterResponse
+	9,  // 41: switchyard.v1.DeploymentService.GetChartFacts:output_type -> switchyard.v1.GetChartFactsResponse
+	37, // [37:42] is the sub-list for method output_type
+	32, // [32:37] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_deployment_service_proto_init() }
@@ -1457,7 +1748,9 @@ func file_switchyard_v1_deployment_service_proto_init() {
 	if File_switchyard_v1_deployment_service_proto != nil {
 		return
 	}
+	file_switchyard_v1_chart_proto_init()
 	file_switchyard_v1_executor_service_proto_init()
+	file_switchyard_v1_plan_proto_init()
 	file_switchyard_v1_deployment_service_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1465,7 +1758,7 @@ func file_switchyard_v1_deployment_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_switchyard_v1_deployment_service_proto_rawDesc), len(file_switchyard_v1_deployment_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	DeploymentService_GetStatus_FullMethodName       = "/switchyard.v1.DeploymentService/GetStatus"
 	DeploymentService_GetRevision_FullMethodName     = "/switchyard.v1.DeploymentService/GetRevision"
 	DeploymentService_GetCluster_FullMethodName      = "/switchyard.v1.DeploymentService/GetCluster"
+	DeploymentService_GetChartFacts_FullMethodName   = "/switchyard.v1.DeploymentService/GetChartFacts"
 )
 
 // DeploymentServiceClient is the client API for DeploymentService service.
@@ -58,6 +59,13 @@ type DeploymentServiceClient interface {
 	// - INVALID_ARGUMENT `REQUEST_INVALID`.
 	// - FAILED_PRECONDITION `CLUSTER_UNUSABLE` if it cannot be read.
 	GetCluster(ctx context.Context, in *GetClusterRequest, opts ...grpc.CallOption) (*GetClusterResponse, error)
+	// GetChartFacts returns the facts about a cluster that the planner needs to render a chart for it. With `--auth-cluster`, only a
+	// caller with `deploy` on the cluster gets the last values, a Helm release and the results of lookups.
+	//
+	// Errors:
+	// - INVALID_ARGUMENT `REQUEST_INVALID`.
+	// - FAILED_PRECONDITION `CLUSTER_UNUSABLE` if the cluster cannot be read, or a Helm release is in the way.
+	GetChartFacts(ctx context.Context, in *GetChartFactsRequest, opts ...grpc.CallOption) (*GetChartFactsResponse, error)
 }
 
 type deploymentServiceClient struct {
@@ -135,6 +143,16 @@ func (c *deploymentServiceClient) GetCluster(ctx context.Context, in *GetCluster
 	return out, nil
 }
 
+func (c *deploymentServiceClient) GetChartFacts(ctx context.Context, in *GetChartFactsRequest, opts ...grpc.CallOption) (*GetChartFactsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetChartFactsResponse)
+	err := c.cc.Invoke(ctx, DeploymentService_GetChartFacts_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DeploymentServiceServer is the server API for DeploymentService service.
 // All implementations must embed UnimplementedDeploymentServiceServer
 // for forward compatibility.
@@ -166,6 +184,13 @@ type DeploymentServiceServer interface {
 	// - INVALID_ARGUMENT `REQUEST_INVALID`.
 	// - FAILED_PRECONDITION `CLUSTER_UNUSABLE` if it cannot be read.
 	GetCluster(context.Context, *GetClusterRequest) (*GetClusterResponse, error)
+	// GetChartFacts returns the facts about a cluster that the planner needs to render a chart for it. With `--auth-cluster`, only a
+	// caller with `deploy` on the cluster gets the last values, a Helm release and the results of lookups.
+	//
+	// Errors:
+	// - INVALID_ARGUMENT `REQUEST_INVALID`.
+	// - FAILED_PRECONDITION `CLUSTER_UNUSABLE` if the cluster cannot be read, or a Helm release is in the way.
+	GetChartFacts(context.Context, *GetChartFactsRequest) (*GetChartFactsResponse, error)
 	mustEmbedUnimplementedDeploymentServiceServer()
 }
 
@@ -187,6 +212,9 @@ func (UnimplementedDeploymentServiceServer) GetRevision(*GetRevisionRequest, grp
 }
 func (UnimplementedDeploymentServiceServer) GetCluster(context.Context, *GetClusterRequest) (*GetClusterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetCluster not implemented")
+}
+func (UnimplementedDeploymentServiceServer) GetChartFacts(context.Context, *GetChartFactsRequest) (*GetChartFactsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetChartFacts not implemented")
 }
 func (UnimplementedDeploymentServiceServer) mustEmbedUnimplementedDeploymentServiceServer() {}
 func (UnimplementedDeploymentServiceServer) testEmbeddedByValue()                           {}
@@ -260,6 +288,24 @@ func _DeploymentService_GetCluster_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _DeploymentService_GetChartFacts_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetChartFactsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DeploymentServiceServer).GetChartFacts(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DeploymentService_GetChartFacts_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DeploymentServiceServer).GetChartFacts(ctx, req.(*GetChartFactsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // DeploymentService_ServiceDesc is the grpc.ServiceDesc for DeploymentService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -270,6 +316,10 @@ var DeploymentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetCluster",
 			Handler:    _DeploymentService_GetCluster_Handler,
+		},
+		{
+			MethodName: "GetChartFacts",
+			Handler:    _DeploymentService_GetChartFacts_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -687,7 +687,8 @@ type DeployRequest struct {
 	// Labels to find the run or the rollout by, as in Start. Empty: no labels. At most 32.
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// `RunSummary.digest` of a dry run or comparison. The run then does exactly what that has shown, or nothing (`STATE_CHANGED`). A rollout
-	// takes no digest, since its stages have approvals of their own. Empty: the run is not held to a preview. At most 2 KiB.
+	// takes no digest, since its stages have approvals of their own. An executor with a store deploys a chart as the dry run rendered
+	// it, so generated passwords do not change the digest. Empty: the run is not held to a preview. At most 2 KiB.
 	Digest string `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
 	// Sets `plan.without_revisions`, or `rollback.history_max` to 0. False: these fields decide.
 	WithoutRevisions bool `protobuf:"varint,6,opt,name=without_revisions,json=withoutRevisions,proto3" json:"without_revisions,omitempty"`
@@ -1596,7 +1597,8 @@ type PlanSource struct {
 	// between install and upgrade.
 	IsInstall *bool `protobuf:"varint,4,opt,name=is_install,json=isInstall,proto3,oneof" json:"is_install,omitempty"`
 	// The Helm release that the run takes over: it has the name of the design and is in the default namespace. The run takes over the
-	// fields of Helm, and stores the release as a revision before its own. Absent: no release is taken over.
+	// fields of Helm, and stores the release as a revision before its own. If the run succeeds, it removes Helm's record. Absent: no
+	// release is taken over.
 	Replaces *HelmRelease `protobuf:"bytes,5,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	// CRDs that another deployment creates or changes before this one runs. A dry run or a comparison checks objects against them, as it
 	// does against the plan's own CRDs. Other runs ignore them. Empty: none. No separate limit.
@@ -1613,8 +1615,14 @@ type PlanSource struct {
 	// `NAME.NAMESPACE.svc`. If one of them refuses a dry run or a comparison, the result is unknown. Other runs ignore them.
 	// Empty: none. No separate limit.
 	ProvidedWebhooks []string `protobuf:"bytes,9,rep,name=provided_webhooks,json=providedWebhooks,proto3" json:"provided_webhooks,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Digest of the chart, the values and the other input that the planner rendered. Deploy finds the plan of a dry run by it. Empty:
+	// the caller rendered the chart. At most 64 bytes.
+	RequestDigest []byte `protobuf:"bytes,10,opt,name=request_digest,json=requestDigest,proto3" json:"request_digest,omitempty"`
+	// `ChartFacts.last_run_id`. If the deployment has had another run since, the facts are outdated, and the run is refused
+	// (`RUN_CONFLICT`). Absent: that is not checked. No separate limit.
+	LastRunId     *string `protobuf:"bytes,11,opt,name=last_run_id,json=lastRunId,proto3,oneof" json:"last_run_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlanSource) Reset() {
@@ -1708,6 +1716,20 @@ func (x *PlanSource) GetProvidedWebhooks() []string {
 		return x.ProvidedWebhooks
 	}
 	return nil
+}
+
+func (x *PlanSource) GetRequestDigest() []byte {
+	if x != nil {
+		return x.RequestDigest
+	}
+	return nil
+}
+
+func (x *PlanSource) GetLastRunId() string {
+	if x != nil && x.LastRunId != nil {
+		return *x.LastRunId
+	}
+	return ""
 }
 
 // A CRD that a cluster does not have yet in this form.
@@ -1814,7 +1836,10 @@ type RenderedChart struct {
 	// Empty: there are none. No separate limit.
 	IntegerKeys []string `protobuf:"bytes,11,rep,name=integer_keys,json=integerKeys,proto3" json:"integer_keys,omitempty"`
 	// Whether `values` has more than the overrides of a fleet. Absent: it is not known.
-	HasOwnValues  *bool `protobuf:"varint,12,opt,name=has_own_values,json=hasOwnValues,proto3,oneof" json:"has_own_values,omitempty"`
+	HasOwnValues *bool `protobuf:"varint,12,opt,name=has_own_values,json=hasOwnValues,proto3,oneof" json:"has_own_values,omitempty"`
+	// The `lookup` calls of the chart. GetChartFacts answers them for the next upgrade without being asked. Empty: there are none. At
+	// most 1,000.
+	Lookups       []*ChartLookup `protobuf:"bytes,13,rep,name=lookups,proto3" json:"lookups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1933,6 +1958,13 @@ func (x *RenderedChart) GetHasOwnValues() bool {
 	return false
 }
 
+func (x *RenderedChart) GetLookups() []*ChartLookup {
+	if x != nil {
+		return x.Lookups
+	}
+	return nil
+}
+
 // A release of Helm on one cluster.
 type HelmRelease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1942,7 +1974,12 @@ type HelmRelease struct {
 	// Its chart. Absent: a chart without name and values.
 	Chart *RenderedChart `protobuf:"bytes,2,opt,name=chart,proto3" json:"chart,omitempty"`
 	// When Helm has deployed it. Absent: the end of the run.
-	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	// The objects of the release, including those of revisions that failed since. Those that the plan lacks are left-overs of the run.
+	// Empty: the run has no such left-overs. No separate limit.
+	Objects []*ObjectIdentity `protobuf:"bytes,4,rep,name=objects,proto3" json:"objects,omitempty"`
+	// The release's highest revision number. Helm's record stays if it has another by the end of the run. 0: it is not checked.
+	LastNumber    uint32 `protobuf:"varint,5,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1996,6 +2033,20 @@ func (x *HelmRelease) GetTime() *timestamppb.Timestamp {
 		return x.Time
 	}
 	return nil
+}
+
+func (x *HelmRelease) GetObjects() []*ObjectIdentity {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+func (x *HelmRelease) GetLastNumber() uint32 {
+	if x != nil {
+		return x.LastNumber
+	}
+	return 0
 }
 
 // The plan of an earlier run, from the executor's store. It goes to the API servers that the run used: by the same contexts, unless
@@ -6624,7 +6675,7 @@ var File_switchyard_v1_executor_service_proto protoreflect.FileDescriptor
 
 const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\n" +
-	"$switchyard/v1/executor_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18switchyard/v1/plan.proto\x1a#switchyard/v1/planner_service.proto\"\xc8\x04\n" +
+	"$switchyard/v1/executor_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19switchyard/v1/chart.proto\x1a\x18switchyard/v1/plan.proto\x1a#switchyard/v1/planner_service.proto\"\xc8\x04\n" +
 	"\rDeployRequest\x12.\n" +
 	"\x04plan\x18\x01 \x01(\v2\x1a.switchyard.v1.PlanRequestR\x04plan\x124\n" +
 	"\x06access\x18\x02 \x03(\v2\x1c.switchyard.v1.ClusterAccessR\x06access\x12\x1d\n" +
@@ -6688,7 +6739,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\"(\n" +
 	"\x0eFollowUpRevert\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"\xad\x03\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"\x89\x04\n" +
 	"\n" +
 	"PlanSource\x12\x1a\n" +
 	"\bclusters\x18\x01 \x03(\tR\bclusters\x122\n" +
@@ -6700,15 +6751,19 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\rprovided_crds\x18\x06 \x03(\v2\x1a.switchyard.v1.ProvidedCrdR\fprovidedCrds\x12/\n" +
 	"\x13provided_namespaces\x18\a \x03(\tR\x12providedNamespaces\x12\x1b\n" +
 	"\thas_needs\x18\b \x01(\bR\bhasNeeds\x12+\n" +
-	"\x11provided_webhooks\x18\t \x03(\tR\x10providedWebhooksB\r\n" +
-	"\v_is_install\"x\n" +
+	"\x11provided_webhooks\x18\t \x03(\tR\x10providedWebhooks\x12%\n" +
+	"\x0erequest_digest\x18\n" +
+	" \x01(\fR\rrequestDigest\x12#\n" +
+	"\vlast_run_id\x18\v \x01(\tH\x01R\tlastRunId\x88\x01\x01B\r\n" +
+	"\v_is_installB\x0e\n" +
+	"\f_last_run_id\"x\n" +
 	"\vProvidedCrd\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1f\n" +
 	"\bmanifest\x18\x03 \x01(\tB\x03\x80\x01\x01R\bmanifest\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x04 \x01(\tR\n" +
-	"deployment\"\xab\x03\n" +
+	"deployment\"\xe1\x03\n" +
 	"\rRenderedChart\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1b\n" +
@@ -6722,12 +6777,16 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\trendering\x18\n" +
 	" \x01(\fB\x03\x80\x01\x01R\trendering\x12!\n" +
 	"\finteger_keys\x18\v \x03(\tR\vintegerKeys\x12)\n" +
-	"\x0ehas_own_values\x18\f \x01(\bH\x00R\fhasOwnValues\x88\x01\x01B\x11\n" +
-	"\x0f_has_own_values\"\xa1\x01\n" +
+	"\x0ehas_own_values\x18\f \x01(\bH\x00R\fhasOwnValues\x88\x01\x01\x124\n" +
+	"\alookups\x18\r \x03(\v2\x1a.switchyard.v1.ChartLookupR\alookupsB\x11\n" +
+	"\x0f_has_own_values\"\xfb\x01\n" +
 	"\vHelmRelease\x12.\n" +
 	"\x04plan\x18\x01 \x03(\v2\x1a.switchyard.v1.EncodedPartR\x04plan\x122\n" +
 	"\x05chart\x18\x02 \x01(\v2\x1c.switchyard.v1.RenderedChartR\x05chart\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xb8\t\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x127\n" +
+	"\aobjects\x18\x04 \x03(\v2\x1d.switchyard.v1.ObjectIdentityR\aobjects\x12\x1f\n" +
+	"\vlast_number\x18\x05 \x01(\rR\n" +
+	"lastNumber\"\xb8\t\n" +
 	"\n" +
 	"StoredPlan\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x17\n" +
@@ -7330,18 +7389,20 @@ var file_switchyard_v1_executor_service_proto_goTypes = []any{
 	(*PlanStep)(nil),                               // 81: switchyard.v1.PlanStep
 	(*PlanTrailer)(nil),                            // 82: switchyard.v1.PlanTrailer
 	(*EncodedPart)(nil),                            // 83: switchyard.v1.EncodedPart
-	(*timestamppb.Timestamp)(nil),                  // 84: google.protobuf.Timestamp
-	(Prune)(0),                                     // 85: switchyard.v1.Prune
-	(OnFailure)(0),                                 // 86: switchyard.v1.OnFailure
-	(OnDisconnect)(0),                              // 87: switchyard.v1.OnDisconnect
-	(Hooks)(0),                                     // 88: switchyard.v1.Hooks
-	(Logs)(0),                                      // 89: switchyard.v1.Logs
-	(*NamedOption)(nil),                            // 90: switchyard.v1.NamedOption
-	(Operation)(0),                                 // 91: switchyard.v1.Operation
-	(*DesignRef)(nil),                              // 92: switchyard.v1.DesignRef
-	(*RunOptions)(nil),                             // 93: switchyard.v1.RunOptions
-	(*Component)(nil),                              // 94: switchyard.v1.Component
-	(*Chart)(nil),                                  // 95: switchyard.v1.Chart
+	(*ChartLookup)(nil),                            // 84: switchyard.v1.ChartLookup
+	(*timestamppb.Timestamp)(nil),                  // 85: google.protobuf.Timestamp
+	(*ObjectIdentity)(nil),                         // 86: switchyard.v1.ObjectIdentity
+	(Prune)(0),                                     // 87: switchyard.v1.Prune
+	(OnFailure)(0),                                 // 88: switchyard.v1.OnFailure
+	(OnDisconnect)(0),                              // 89: switchyard.v1.OnDisconnect
+	(Hooks)(0),                                     // 90: switchyard.v1.Hooks
+	(Logs)(0),                                      // 91: switchyard.v1.Logs
+	(*NamedOption)(nil),                            // 92: switchyard.v1.NamedOption
+	(Operation)(0),                                 // 93: switchyard.v1.Operation
+	(*DesignRef)(nil),                              // 94: switchyard.v1.DesignRef
+	(*RunOptions)(nil),                             // 95: switchyard.v1.RunOptions
+	(*Component)(nil),                              // 96: switchyard.v1.Component
+	(*Chart)(nil),                                  // 97: switchyard.v1.Chart
 }
 var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
 	76,  // 0: switchyard.v1.DeployRequest.plan:type_name -> switchyard.v1.PlanRequest
@@ -7373,144 +7434,146 @@ var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
 	21,  // 26: switchyard.v1.PlanSource.chart:type_name -> switchyard.v1.RenderedChart
 	22,  // 27: switchyard.v1.PlanSource.replaces:type_name -> switchyard.v1.HelmRelease
 	20,  // 28: switchyard.v1.PlanSource.provided_crds:type_name -> switchyard.v1.ProvidedCrd
-	83,  // 29: switchyard.v1.HelmRelease.plan:type_name -> switchyard.v1.EncodedPart
-	21,  // 30: switchyard.v1.HelmRelease.chart:type_name -> switchyard.v1.RenderedChart
-	84,  // 31: switchyard.v1.HelmRelease.time:type_name -> google.protobuf.Timestamp
-	85,  // 32: switchyard.v1.StoredPlan.prune:type_name -> switchyard.v1.Prune
-	86,  // 33: switchyard.v1.StoredPlan.on_failure:type_name -> switchyard.v1.OnFailure
-	87,  // 34: switchyard.v1.StoredPlan.on_disconnect:type_name -> switchyard.v1.OnDisconnect
-	88,  // 35: switchyard.v1.StoredPlan.hooks:type_name -> switchyard.v1.Hooks
-	25,  // 36: switchyard.v1.StoredPlan.revision:type_name -> switchyard.v1.StoredRevision
-	77,  // 37: switchyard.v1.StoredPlan.step_timeout:type_name -> google.protobuf.Duration
-	89,  // 38: switchyard.v1.StoredPlan.logs:type_name -> switchyard.v1.Logs
-	25,  // 39: switchyard.v1.StoredPlan.revisions:type_name -> switchyard.v1.StoredRevision
-	24,  // 40: switchyard.v1.StoredPlan.deployment:type_name -> switchyard.v1.NamedDeployment
-	70,  // 41: switchyard.v1.Start.labels:type_name -> switchyard.v1.Start.LabelsEntry
-	77,  // 42: switchyard.v1.Start.age:type_name -> google.protobuf.Duration
-	84,  // 43: switchyard.v1.ExecuteResponse.time:type_name -> google.protobuf.Timestamp
-	35,  // 44: switchyard.v1.ExecuteResponse.run_started:type_name -> switchyard.v1.RunStarted
-	37,  // 45: switchyard.v1.ExecuteResponse.step_started:type_name -> switchyard.v1.StepStarted
-	39,  // 46: switchyard.v1.ExecuteResponse.target_result:type_name -> switchyard.v1.TargetResult
-	43,  // 47: switchyard.v1.ExecuteResponse.step_result:type_name -> switchyard.v1.StepResult
-	48,  // 48: switchyard.v1.ExecuteResponse.summary:type_name -> switchyard.v1.RunSummary
-	38,  // 49: switchyard.v1.ExecuteResponse.step_progress:type_name -> switchyard.v1.StepProgress
-	33,  // 50: switchyard.v1.ExecuteResponse.left_over:type_name -> switchyard.v1.LeftOver
-	32,  // 51: switchyard.v1.ExecuteResponse.run_resumed:type_name -> switchyard.v1.RunResumed
-	39,  // 52: switchyard.v1.ExecuteResponse.recorded_hook:type_name -> switchyard.v1.TargetResult
-	39,  // 53: switchyard.v1.ExecuteResponse.no_longer_ready:type_name -> switchyard.v1.TargetResult
-	31,  // 54: switchyard.v1.ExecuteResponse.container_output:type_name -> switchyard.v1.ContainerOutput
-	90,  // 55: switchyard.v1.RunResumed.named_options:type_name -> switchyard.v1.NamedOption
-	41,  // 56: switchyard.v1.LeftOver.object:type_name -> switchyard.v1.ObjectRef
-	1,   // 57: switchyard.v1.LeftOver.outcome:type_name -> switchyard.v1.Outcome
-	3,   // 58: switchyard.v1.LeftOver.change:type_name -> switchyard.v1.Change
-	46,  // 59: switchyard.v1.LeftOver.error:type_name -> switchyard.v1.Failure
-	34,  // 60: switchyard.v1.LeftOver.kept:type_name -> switchyard.v1.KeptObject
-	90,  // 61: switchyard.v1.KeptObject.named_options:type_name -> switchyard.v1.NamedOption
-	36,  // 62: switchyard.v1.RunStarted.clusters:type_name -> switchyard.v1.ClusterInfo
-	91,  // 63: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
-	92,  // 64: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
-	93,  // 65: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
-	71,  // 66: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
-	79,  // 67: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
-	90,  // 68: switchyard.v1.RunStarted.named_options:type_name -> switchyard.v1.NamedOption
-	6,   // 69: switchyard.v1.StepProgress.readiness:type_name -> switchyard.v1.Readiness
-	1,   // 70: switchyard.v1.TargetResult.outcome:type_name -> switchyard.v1.Outcome
-	3,   // 71: switchyard.v1.TargetResult.change:type_name -> switchyard.v1.Change
-	46,  // 72: switchyard.v1.TargetResult.error:type_name -> switchyard.v1.Failure
-	77,  // 73: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
-	41,  // 74: switchyard.v1.TargetResult.object:type_name -> switchyard.v1.ObjectRef
-	6,   // 75: switchyard.v1.TargetResult.readiness:type_name -> switchyard.v1.Readiness
-	42,  // 76: switchyard.v1.TargetResult.diff:type_name -> switchyard.v1.FieldDiff
-	42,  // 77: switchyard.v1.TargetResult.altered:type_name -> switchyard.v1.FieldDiff
-	4,   // 78: switchyard.v1.TargetResult.evidence:type_name -> switchyard.v1.Evidence
-	5,   // 79: switchyard.v1.TargetResult.standing:type_name -> switchyard.v1.Standing
-	34,  // 80: switchyard.v1.TargetResult.kept:type_name -> switchyard.v1.KeptObject
-	40,  // 81: switchyard.v1.TargetResult.hook:type_name -> switchyard.v1.HookResult
-	46,  // 82: switchyard.v1.TargetResult.would_fail:type_name -> switchyard.v1.Failure
-	47,  // 83: switchyard.v1.TargetResult.container_log:type_name -> switchyard.v1.Cause
-	90,  // 84: switchyard.v1.TargetResult.named_options:type_name -> switchyard.v1.NamedOption
-	68,  // 85: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
-	94,  // 86: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
-	2,   // 87: switchyard.v1.StepResult.route:type_name -> switchyard.v1.Route
-	1,   // 88: switchyard.v1.StepResult.outcome:type_name -> switchyard.v1.Outcome
-	39,  // 89: switchyard.v1.StepResult.targets:type_name -> switchyard.v1.TargetResult
-	44,  // 90: switchyard.v1.StepResult.withheld:type_name -> switchyard.v1.Withheld
-	45,  // 91: switchyard.v1.StepResult.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	77,  // 92: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
-	46,  // 93: switchyard.v1.StepResult.error:type_name -> switchyard.v1.Failure
-	44,  // 94: switchyard.v1.StepResult.would_be_withheld:type_name -> switchyard.v1.Withheld
-	39,  // 95: switchyard.v1.StepResult.rolled_back:type_name -> switchyard.v1.TargetResult
-	46,  // 96: switchyard.v1.Withheld.root_error:type_name -> switchyard.v1.Failure
-	95,  // 97: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
-	1,   // 98: switchyard.v1.PrerequisiteResult.outcome:type_name -> switchyard.v1.Outcome
-	46,  // 99: switchyard.v1.PrerequisiteResult.error:type_name -> switchyard.v1.Failure
-	3,   // 100: switchyard.v1.PrerequisiteResult.change:type_name -> switchyard.v1.Change
-	90,  // 101: switchyard.v1.PrerequisiteResult.named_options:type_name -> switchyard.v1.NamedOption
-	47,  // 102: switchyard.v1.Failure.causes:type_name -> switchyard.v1.Cause
-	90,  // 103: switchyard.v1.Failure.named_options:type_name -> switchyard.v1.NamedOption
-	8,   // 104: switchyard.v1.RunSummary.verdict:type_name -> switchyard.v1.Verdict
-	72,  // 105: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
-	51,  // 106: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
-	77,  // 107: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
-	9,   // 108: switchyard.v1.RunSummary.cancelled_by:type_name -> switchyard.v1.CancelledBy
-	73,  // 109: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
-	7,   // 110: switchyard.v1.RunSummary.state:type_name -> switchyard.v1.DeploymentState
-	50,  // 111: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
-	49,  // 112: switchyard.v1.RunSummary.deleted_data:type_name -> switchyard.v1.DeletedData
-	90,  // 113: switchyard.v1.RunSummary.named_options:type_name -> switchyard.v1.NamedOption
-	41,  // 114: switchyard.v1.DeletedData.object:type_name -> switchyard.v1.ObjectRef
-	7,   // 115: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
-	2,   // 116: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
-	1,   // 117: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
-	45,  // 118: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	6,   // 119: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
-	30,  // 120: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
-	74,  // 121: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
-	8,   // 122: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
-	67,  // 123: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
-	67,  // 124: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
-	80,  // 125: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
-	48,  // 126: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
-	81,  // 127: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
-	67,  // 128: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
-	64,  // 129: switchyard.v1.GetRequestResponse.request:type_name -> switchyard.v1.RequestInfo
-	28,  // 130: switchyard.v1.CancelRequestRequest.access:type_name -> switchyard.v1.ClusterAccess
-	64,  // 131: switchyard.v1.CancelRequestResponse.request:type_name -> switchyard.v1.RequestInfo
-	0,   // 132: switchyard.v1.RequestInfo.state:type_name -> switchyard.v1.RequestState
-	67,  // 133: switchyard.v1.RequestInfo.run:type_name -> switchyard.v1.RunInfo
-	92,  // 134: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
-	91,  // 135: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
-	84,  // 136: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
-	84,  // 137: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
-	8,   // 138: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
-	75,  // 139: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
-	7,   // 140: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
-	84,  // 141: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
-	10,  // 142: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
-	13,  // 143: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
-	13,  // 144: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
-	52,  // 145: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
-	54,  // 146: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
-	56,  // 147: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
-	58,  // 148: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
-	60,  // 149: switchyard.v1.ExecutorService.GetRequest:input_type -> switchyard.v1.GetRequestRequest
-	62,  // 150: switchyard.v1.ExecutorService.CancelRequest:input_type -> switchyard.v1.CancelRequestRequest
-	65,  // 151: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
-	11,  // 152: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
-	30,  // 153: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
-	30,  // 154: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
-	53,  // 155: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
-	55,  // 156: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
-	57,  // 157: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
-	59,  // 158: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
-	61,  // 159: switchyard.v1.ExecutorService.GetRequest:output_type -> switchyard.v1.GetRequestResponse
-	63,  // 160: switchyard.v1.ExecutorService.CancelRequest:output_type -> switchyard.v1.CancelRequestResponse
-	66,  // 161: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
-	152, // [152:162] is the sub-list for method output_type
-	142, // [142:152] is the sub-list for method input_type
-	142, // [142:142] is the sub-list for extension type_name
-	142, // [142:142] is the sub-list for extension extendee
-	0,   // [0:142] is the sub-list for field type_name
+	84,  // 29: switchyard.v1.RenderedChart.lookups:type_name -> switchyard.v1.ChartLookup
+	83,  // 30: switchyard.v1.HelmRelease.plan:type_name -> switchyard.v1.EncodedPart
+	21,  // 31: switchyard.v1.HelmRelease.chart:type_name -> switchyard.v1.RenderedChart
+	85,  // 32: switchyard.v1.HelmRelease.time:type_name -> google.protobuf.Timestamp
+	86,  // 33: switchyard.v1.HelmRelease.objects:type_name -> switchyard.v1.ObjectIdentity
+	87,  // 34: switchyard.v1.StoredPlan.prune:type_name -> switchyard.v1.Prune
+	88,  // 35: switchyard.v1.StoredPlan.on_failure:type_name -> switchyard.v1.OnFailure
+	89,  // 36: switchyard.v1.StoredPlan.on_disconnect:type_name -> switchyard.v1.OnDisconnect
+	90,  // 37: switchyard.v1.StoredPlan.hooks:type_name -> switchyard.v1.Hooks
+	25,  // 38: switchyard.v1.StoredPlan.revision:type_name -> switchyard.v1.StoredRevision
+	77,  // 39: switchyard.v1.StoredPlan.step_timeout:type_name -> google.protobuf.Duration
+	91,  // 40: switchyard.v1.StoredPlan.logs:type_name -> switchyard.v1.Logs
+	25,  // 41: switchyard.v1.StoredPlan.revisions:type_name -> switchyard.v1.StoredRevision
+	24,  // 42: switchyard.v1.StoredPlan.deployment:type_name -> switchyard.v1.NamedDeployment
+	70,  // 43: switchyard.v1.Start.labels:type_name -> switchyard.v1.Start.LabelsEntry
+	77,  // 44: switchyard.v1.Start.age:type_name -> google.protobuf.Duration
+	85,  // 45: switchyard.v1.ExecuteResponse.time:type_name -> google.protobuf.Timestamp
+	35,  // 46: switchyard.v1.ExecuteResponse.run_started:type_name -> switchyard.v1.RunStarted
+	37,  // 47: switchyard.v1.ExecuteResponse.step_started:type_name -> switchyard.v1.StepStarted
+	39,  // 48: switchyard.v1.ExecuteResponse.target_result:type_name -> switchyard.v1.TargetResult
+	43,  // 49: switchyard.v1.ExecuteResponse.step_result:type_name -> switchyard.v1.StepResult
+	48,  // 50: switchyard.v1.ExecuteResponse.summary:type_name -> switchyard.v1.RunSummary
+	38,  // 51: switchyard.v1.ExecuteResponse.step_progress:type_name -> switchyard.v1.StepProgress
+	33,  // 52: switchyard.v1.ExecuteResponse.left_over:type_name -> switchyard.v1.LeftOver
+	32,  // 53: switchyard.v1.ExecuteResponse.run_resumed:type_name -> switchyard.v1.RunResumed
+	39,  // 54: switchyard.v1.ExecuteResponse.recorded_hook:type_name -> switchyard.v1.TargetResult
+	39,  // 55: switchyard.v1.ExecuteResponse.no_longer_ready:type_name -> switchyard.v1.TargetResult
+	31,  // 56: switchyard.v1.ExecuteResponse.container_output:type_name -> switchyard.v1.ContainerOutput
+	92,  // 57: switchyard.v1.RunResumed.named_options:type_name -> switchyard.v1.NamedOption
+	41,  // 58: switchyard.v1.LeftOver.object:type_name -> switchyard.v1.ObjectRef
+	1,   // 59: switchyard.v1.LeftOver.outcome:type_name -> switchyard.v1.Outcome
+	3,   // 60: switchyard.v1.LeftOver.change:type_name -> switchyard.v1.Change
+	46,  // 61: switchyard.v1.LeftOver.error:type_name -> switchyard.v1.Failure
+	34,  // 62: switchyard.v1.LeftOver.kept:type_name -> switchyard.v1.KeptObject
+	92,  // 63: switchyard.v1.KeptObject.named_options:type_name -> switchyard.v1.NamedOption
+	36,  // 64: switchyard.v1.RunStarted.clusters:type_name -> switchyard.v1.ClusterInfo
+	93,  // 65: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
+	94,  // 66: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
+	95,  // 67: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
+	71,  // 68: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
+	79,  // 69: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
+	92,  // 70: switchyard.v1.RunStarted.named_options:type_name -> switchyard.v1.NamedOption
+	6,   // 71: switchyard.v1.StepProgress.readiness:type_name -> switchyard.v1.Readiness
+	1,   // 72: switchyard.v1.TargetResult.outcome:type_name -> switchyard.v1.Outcome
+	3,   // 73: switchyard.v1.TargetResult.change:type_name -> switchyard.v1.Change
+	46,  // 74: switchyard.v1.TargetResult.error:type_name -> switchyard.v1.Failure
+	77,  // 75: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
+	41,  // 76: switchyard.v1.TargetResult.object:type_name -> switchyard.v1.ObjectRef
+	6,   // 77: switchyard.v1.TargetResult.readiness:type_name -> switchyard.v1.Readiness
+	42,  // 78: switchyard.v1.TargetResult.diff:type_name -> switchyard.v1.FieldDiff
+	42,  // 79: switchyard.v1.TargetResult.altered:type_name -> switchyard.v1.FieldDiff
+	4,   // 80: switchyard.v1.TargetResult.evidence:type_name -> switchyard.v1.Evidence
+	5,   // 81: switchyard.v1.TargetResult.standing:type_name -> switchyard.v1.Standing
+	34,  // 82: switchyard.v1.TargetResult.kept:type_name -> switchyard.v1.KeptObject
+	40,  // 83: switchyard.v1.TargetResult.hook:type_name -> switchyard.v1.HookResult
+	46,  // 84: switchyard.v1.TargetResult.would_fail:type_name -> switchyard.v1.Failure
+	47,  // 85: switchyard.v1.TargetResult.container_log:type_name -> switchyard.v1.Cause
+	92,  // 86: switchyard.v1.TargetResult.named_options:type_name -> switchyard.v1.NamedOption
+	68,  // 87: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
+	96,  // 88: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
+	2,   // 89: switchyard.v1.StepResult.route:type_name -> switchyard.v1.Route
+	1,   // 90: switchyard.v1.StepResult.outcome:type_name -> switchyard.v1.Outcome
+	39,  // 91: switchyard.v1.StepResult.targets:type_name -> switchyard.v1.TargetResult
+	44,  // 92: switchyard.v1.StepResult.withheld:type_name -> switchyard.v1.Withheld
+	45,  // 93: switchyard.v1.StepResult.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
+	77,  // 94: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
+	46,  // 95: switchyard.v1.StepResult.error:type_name -> switchyard.v1.Failure
+	44,  // 96: switchyard.v1.StepResult.would_be_withheld:type_name -> switchyard.v1.Withheld
+	39,  // 97: switchyard.v1.StepResult.rolled_back:type_name -> switchyard.v1.TargetResult
+	46,  // 98: switchyard.v1.Withheld.root_error:type_name -> switchyard.v1.Failure
+	97,  // 99: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
+	1,   // 100: switchyard.v1.PrerequisiteResult.outcome:type_name -> switchyard.v1.Outcome
+	46,  // 101: switchyard.v1.PrerequisiteResult.error:type_name -> switchyard.v1.Failure
+	3,   // 102: switchyard.v1.PrerequisiteResult.change:type_name -> switchyard.v1.Change
+	92,  // 103: switchyard.v1.PrerequisiteResult.named_options:type_name -> switchyard.v1.NamedOption
+	47,  // 104: switchyard.v1.Failure.causes:type_name -> switchyard.v1.Cause
+	92,  // 105: switchyard.v1.Failure.named_options:type_name -> switchyard.v1.NamedOption
+	8,   // 106: switchyard.v1.RunSummary.verdict:type_name -> switchyard.v1.Verdict
+	72,  // 107: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
+	51,  // 108: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
+	77,  // 109: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
+	9,   // 110: switchyard.v1.RunSummary.cancelled_by:type_name -> switchyard.v1.CancelledBy
+	73,  // 111: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
+	7,   // 112: switchyard.v1.RunSummary.state:type_name -> switchyard.v1.DeploymentState
+	50,  // 113: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
+	49,  // 114: switchyard.v1.RunSummary.deleted_data:type_name -> switchyard.v1.DeletedData
+	92,  // 115: switchyard.v1.RunSummary.named_options:type_name -> switchyard.v1.NamedOption
+	41,  // 116: switchyard.v1.DeletedData.object:type_name -> switchyard.v1.ObjectRef
+	7,   // 117: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
+	2,   // 118: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
+	1,   // 119: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
+	45,  // 120: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
+	6,   // 121: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
+	30,  // 122: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
+	74,  // 123: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
+	8,   // 124: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
+	67,  // 125: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
+	67,  // 126: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
+	80,  // 127: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
+	48,  // 128: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
+	81,  // 129: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
+	67,  // 130: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
+	64,  // 131: switchyard.v1.GetRequestResponse.request:type_name -> switchyard.v1.RequestInfo
+	28,  // 132: switchyard.v1.CancelRequestRequest.access:type_name -> switchyard.v1.ClusterAccess
+	64,  // 133: switchyard.v1.CancelRequestResponse.request:type_name -> switchyard.v1.RequestInfo
+	0,   // 134: switchyard.v1.RequestInfo.state:type_name -> switchyard.v1.RequestState
+	67,  // 135: switchyard.v1.RequestInfo.run:type_name -> switchyard.v1.RunInfo
+	94,  // 136: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
+	93,  // 137: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
+	85,  // 138: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
+	85,  // 139: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
+	8,   // 140: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
+	75,  // 141: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
+	7,   // 142: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
+	85,  // 143: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
+	10,  // 144: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
+	13,  // 145: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
+	13,  // 146: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
+	52,  // 147: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
+	54,  // 148: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
+	56,  // 149: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
+	58,  // 150: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
+	60,  // 151: switchyard.v1.ExecutorService.GetRequest:input_type -> switchyard.v1.GetRequestRequest
+	62,  // 152: switchyard.v1.ExecutorService.CancelRequest:input_type -> switchyard.v1.CancelRequestRequest
+	65,  // 153: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
+	11,  // 154: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
+	30,  // 155: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
+	30,  // 156: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
+	53,  // 157: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
+	55,  // 158: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
+	57,  // 159: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
+	59,  // 160: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
+	61,  // 161: switchyard.v1.ExecutorService.GetRequest:output_type -> switchyard.v1.GetRequestResponse
+	63,  // 162: switchyard.v1.ExecutorService.CancelRequest:output_type -> switchyard.v1.CancelRequestResponse
+	66,  // 163: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
+	154, // [154:164] is the sub-list for method output_type
+	144, // [144:154] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	144, // [144:144] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_executor_service_proto_init() }
@@ -7518,6 +7581,7 @@ func file_switchyard_v1_executor_service_proto_init() {
 	if File_switchyard_v1_executor_service_proto != nil {
 		return
 	}
+	file_switchyard_v1_chart_proto_init()
 	file_switchyard_v1_plan_proto_init()
 	file_switchyard_v1_planner_service_proto_init()
 	file_switchyard_v1_executor_service_proto_msgTypes[1].OneofWrappers = []any{

@@ -55,7 +55,7 @@ type ExecutorServiceClient interface {
 	// Deploy has the executor's planner (`--planner`) make a plan, carries it out, and returns the events of the run as Execute does. If
 	// the fleet has stages and the request is no dry run, it starts a rollout and returns only its id. The planner gets the caller's
 	// bearer token, and both calls are in one trace. Needs the feature `deploy`, and the permissions of Execute. A rollback, a repair and a
-	// follow-up need no planner.
+	// follow-up need no planner. For a chart, the executor first reads the facts about each cluster, as GetChartFacts does.
 	//
 	// Errors: those of PlannerService.Plan, of Execute and, with stages, of RolloutService.StartRollout. With these, the call has started
 	// nothing:
@@ -286,7 +286,7 @@ type ExecutorServiceServer interface {
 	// Deploy has the executor's planner (`--planner`) make a plan, carries it out, and returns the events of the run as Execute does. If
 	// the fleet has stages and the request is no dry run, it starts a rollout and returns only its id. The planner gets the caller's
 	// bearer token, and both calls are in one trace. Needs the feature `deploy`, and the permissions of Execute. A rollback, a repair and a
-	// follow-up need no planner.
+	// follow-up need no planner. For a chart, the executor first reads the facts about each cluster, as GetChartFacts does.
 	//
 	// Errors: those of PlannerService.Plan, of Execute and, with stages, of RolloutService.StartRollout. With these, the call has started
 	// nothing:

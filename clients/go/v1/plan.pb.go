@@ -517,6 +517,8 @@ const (
 	PlanPartKind_PLAN_PART_KIND_STEP PlanPartKind = 2
 	// A PlanTrailer.
 	PlanPartKind_PLAN_PART_KIND_TRAILER PlanPartKind = 3
+	// A PlanSource. It comes between the header and the trailer, and is not part of the plan's digest.
+	PlanPartKind_PLAN_PART_KIND_SOURCE PlanPartKind = 4
 )
 
 // Enum value maps for PlanPartKind.
@@ -526,12 +528,14 @@ var (
 		1: "PLAN_PART_KIND_HEADER",
 		2: "PLAN_PART_KIND_STEP",
 		3: "PLAN_PART_KIND_TRAILER",
+		4: "PLAN_PART_KIND_SOURCE",
 	}
 	PlanPartKind_value = map[string]int32{
 		"PLAN_PART_KIND_UNSPECIFIED": 0,
 		"PLAN_PART_KIND_HEADER":      1,
 		"PLAN_PART_KIND_STEP":        2,
 		"PLAN_PART_KIND_TRAILER":     3,
+		"PLAN_PART_KIND_SOURCE":      4,
 	}
 )
 
@@ -606,9 +610,12 @@ type PlanHeader struct {
 	Versions []*ClusterVersion `protobuf:"bytes,15,rep,name=versions,proto3" json:"versions,omitempty"`
 	// Whether the plan was made with a fleet that has stages. Only StartRollout carries it out: Execute refuses it (`PLAN_HAS_STAGES`).
 	// False: it has no stages, or it is a dry run.
-	HasStages     bool `protobuf:"varint,16,opt,name=has_stages,json=hasStages,proto3" json:"has_stages,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HasStages bool `protobuf:"varint,16,opt,name=has_stages,json=hasStages,proto3" json:"has_stages,omitempty"`
+	// Whether the plan is that of a chart that was rendered without `PlanRequest.chart_facts`. It could replace generated passwords and
+	// earlier values, so the executor accepts it only for a dry run or a comparison. False: the plan can be carried out.
+	LacksChartFacts bool `protobuf:"varint,17,opt,name=lacks_chart_facts,json=lacksChartFacts,proto3" json:"lacks_chart_facts,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PlanHeader) Reset() {
@@ -749,6 +756,13 @@ func (x *PlanHeader) GetVersions() []*ClusterVersion {
 func (x *PlanHeader) GetHasStages() bool {
 	if x != nil {
 		return x.HasStages
+	}
+	return false
+}
+
+func (x *PlanHeader) GetLacksChartFacts() bool {
+	if x != nil {
+		return x.LacksChartFacts
 	}
 	return false
 }
@@ -2315,7 +2329,7 @@ var File_switchyard_v1_plan_proto protoreflect.FileDescriptor
 
 const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\n" +
-	"\x18switchyard/v1/plan.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\"\x90\x05\n" +
+	"\x18switchyard/v1/plan.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\"\xbc\x05\n" +
 	"\n" +
 	"PlanHeader\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\tR\x06planId\x126\n" +
@@ -2336,7 +2350,8 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\x0fclusters_differ\x18\x0e \x01(\bR\x0eclustersDiffer\x129\n" +
 	"\bversions\x18\x0f \x03(\v2\x1d.switchyard.v1.ClusterVersionR\bversions\x12\x1d\n" +
 	"\n" +
-	"has_stages\x18\x10 \x01(\bR\thasStages\"\x7f\n" +
+	"has_stages\x18\x10 \x01(\bR\thasStages\x12*\n" +
+	"\x11lacks_chart_facts\x18\x11 \x01(\bR\x0flacksChartFacts\"\x7f\n" +
 	"\x0eClusterVersion\x12\x1a\n" +
 	"\bclusters\x18\x01 \x03(\tR\bclusters\x120\n" +
 	"\x06design\x18\x02 \x01(\v2\x18.switchyard.v1.DesignRefR\x06design\x12\x1f\n" +
@@ -2514,12 +2529,13 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\fOnDisconnect\x12\x1d\n" +
 	"\x19ON_DISCONNECT_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12ON_DISCONNECT_STOP\x10\x01\x12\x1a\n" +
-	"\x16ON_DISCONNECT_CONTINUE\x10\x02*~\n" +
+	"\x16ON_DISCONNECT_CONTINUE\x10\x02*\x99\x01\n" +
 	"\fPlanPartKind\x12\x1e\n" +
 	"\x1aPLAN_PART_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15PLAN_PART_KIND_HEADER\x10\x01\x12\x17\n" +
 	"\x13PLAN_PART_KIND_STEP\x10\x02\x12\x1a\n" +
-	"\x16PLAN_PART_KIND_TRAILER\x10\x03Bq\n" +
+	"\x16PLAN_PART_KIND_TRAILER\x10\x03\x12\x19\n" +
+	"\x15PLAN_PART_KIND_SOURCE\x10\x04Bq\n" +
 	"\x11dev.switchyard.v1P\x01Z)switchyard.dev/switchyard/v1;switchyardv1\xaa\x02\rSwitchyard.V1\xca\x02\rSwitchyard\\V1\xea\x02\x0eSwitchyard::V1b\x06proto3"
 
 var (

@@ -90,8 +90,14 @@ type PlanRequest struct {
 	RefuseCiphertext bool `protobuf:"varint,24,opt,name=refuse_ciphertext,json=refuseCiphertext,proto3" json:"refuse_ciphertext,omitempty"`
 	// Whether a `history_max` of 0 means that the clusters store no revision. False: it means 10.
 	WithoutRevisions bool `protobuf:"varint,25,opt,name=without_revisions,json=withoutRevisions,proto3" json:"without_revisions,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// For a chart: the facts about each cluster, from DeploymentService.GetChartFacts. Deploy adds them itself. Empty: the chart is
+	// rendered as by `helm template`, and the plan can only be previewed (`PlanHeader.lacks_chart_facts`). At most one for each cluster.
+	ChartFacts []*ChartFacts `protobuf:"bytes,26,rep,name=chart_facts,json=chartFacts,proto3" json:"chart_facts,omitempty"`
+	// Whether the plan follows `open_lookups`, rendered as if these objects did not exist. The caller must then check that they do not.
+	// False: the call ends with `CHART_FACTS_MISSING` after `open_lookups`.
+	AssumeLookupsEmpty bool `protobuf:"varint,27,opt,name=assume_lookups_empty,json=assumeLookupsEmpty,proto3" json:"assume_lookups_empty,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *PlanRequest) Reset() {
@@ -299,6 +305,20 @@ func (x *PlanRequest) GetWithoutRevisions() bool {
 	return false
 }
 
+func (x *PlanRequest) GetChartFacts() []*ChartFacts {
+	if x != nil {
+		return x.ChartFacts
+	}
+	return nil
+}
+
+func (x *PlanRequest) GetAssumeLookupsEmpty() bool {
+	if x != nil {
+		return x.AssumeLookupsEmpty
+	}
+	return false
+}
+
 // A fleet, as a file or as a message.
 type FleetInput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -453,7 +473,7 @@ func (x *Placement) GetClusters() []string {
 // One part of a plan, or one problem of the design.
 type PlanResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Exactly one is set, unless `strategy` or `all_fields_known` is.
+	// Exactly one is set, unless `strategy`, `open_lookups` or `all_fields_known` is.
 	//
 	// Types that are valid to be assigned to Part:
 	//
@@ -466,7 +486,11 @@ type PlanResponse struct {
 	// A message of its own before the plans of a deployment whose fleet has stages. The response is then for StartRollout: Execute
 	// refuses its plans, also without this message (`PlanHeader.has_stages`).
 	Strategy *Strategy `protobuf:"bytes,10,opt,name=strategy,proto3" json:"strategy,omitempty"`
-	// A message of its own before all others, if the request has `refuse_unknown_fields`. Not part of a plan: do not pass it on.
+	// The first message, if a chart calls `lookup` for objects that `chart_facts` does not include. Read them with GetChartFacts, add
+	// the results to the facts, and call Plan again. Not part of a plan: do not pass it on.
+	OpenLookups *OpenLookups `protobuf:"bytes,101,opt,name=open_lookups,json=openLookups,proto3" json:"open_lookups,omitempty"`
+	// A message of its own before the plan and its strategy, if the request has `refuse_unknown_fields`. Not part of a plan: do not pass
+	// it on.
 	AllFieldsKnown bool `protobuf:"varint,100,opt,name=all_fields_known,json=allFieldsKnown,proto3" json:"all_fields_known,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -561,6 +585,13 @@ func (x *PlanResponse) GetStrategy() *Strategy {
 	return nil
 }
 
+func (x *PlanResponse) GetOpenLookups() *OpenLookups {
+	if x != nil {
+		return x.OpenLookups
+	}
+	return nil
+}
+
 func (x *PlanResponse) GetAllFieldsKnown() bool {
 	if x != nil {
 		return x.AllFieldsKnown
@@ -588,7 +619,7 @@ type PlanResponse_Trailer struct {
 }
 
 type PlanResponse_Encoded struct {
-	// Header, step or trailer in encoded form, if the request has `encoded` set.
+	// Header, step or trailer in encoded form, if the request has `encoded` set. The sources of a chart are always encoded.
 	Encoded *EncodedPart `protobuf:"bytes,6,opt,name=encoded,proto3,oneof"`
 }
 
@@ -858,7 +889,7 @@ func (x *PlannerServiceGetCapabilitiesResponse) GetMaxPlanningTime() *durationpb
 	return nil
 }
 
-// A Meshery design or Kubernetes manifests: as text, as structured data or as files.
+// A Meshery design, Kubernetes manifests or a Helm chart.
 type Design struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required: exactly one is set.
@@ -869,6 +900,7 @@ type Design struct {
 	//	*Design_Structured
 	//	*Design_Files
 	//	*Design_FilesByCluster
+	//	*Design_Chart
 	Source        isDesign_Source `protobuf_oneof:"source"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -947,6 +979,15 @@ func (x *Design) GetFilesByCluster() *FilesByCluster {
 	return nil
 }
 
+func (x *Design) GetChart() *ChartInput {
+	if x != nil {
+		if x, ok := x.Source.(*Design_Chart); ok {
+			return x.Chart
+		}
+	}
+	return nil
+}
+
 type isDesign_Source interface {
 	isDesign_Source()
 }
@@ -972,6 +1013,11 @@ type Design_FilesByCluster struct {
 	FilesByCluster *FilesByCluster `protobuf:"bytes,4,opt,name=files_by_cluster,json=filesByCluster,proto3,oneof"`
 }
 
+type Design_Chart struct {
+	// A Helm chart. Needs `PlanRequest.name`, and a planner with the feature `charts`.
+	Chart *ChartInput `protobuf:"bytes,5,opt,name=chart,proto3,oneof"`
+}
+
 func (*Design_Document) isDesign_Source() {}
 
 func (*Design_Structured) isDesign_Source() {}
@@ -979,6 +1025,8 @@ func (*Design_Structured) isDesign_Source() {}
 func (*Design_Files) isDesign_Source() {}
 
 func (*Design_FilesByCluster) isDesign_Source() {}
+
+func (*Design_Chart) isDesign_Source() {}
 
 // Files for clusters that differ. Each cluster gets the files of all groups that are for it, in this order, and needs at least one
 // file. The steps of different clusters are matched by their ids.
@@ -1461,7 +1509,7 @@ var File_switchyard_v1_planner_service_proto protoreflect.FileDescriptor
 
 const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\n" +
-	"#switchyard/v1/planner_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x19switchyard/v1/fleet.proto\x1a\x18switchyard/v1/plan.proto\"\xec\a\n" +
+	"#switchyard/v1/planner_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x19switchyard/v1/chart.proto\x1a\x19switchyard/v1/fleet.proto\x1a\x18switchyard/v1/plan.proto\"\xda\b\n" +
 	"\vPlanRequest\x12-\n" +
 	"\x06design\x18\x01 \x01(\v2\x15.switchyard.v1.DesignR\x06design\x126\n" +
 	"\toperation\x18\x02 \x01(\x0e2\x18.switchyard.v1.OperationR\toperation\x12\x17\n" +
@@ -1490,7 +1538,10 @@ const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\x06images\x18\x16 \x03(\v2\x14.switchyard.v1.ImageR\x06images\x122\n" +
 	"\x15refuse_unknown_fields\x18\x17 \x01(\bR\x13refuseUnknownFields\x12+\n" +
 	"\x11refuse_ciphertext\x18\x18 \x01(\bR\x10refuseCiphertext\x12+\n" +
-	"\x11without_revisions\x18\x19 \x01(\bR\x10withoutRevisions\"\xa0\x01\n" +
+	"\x11without_revisions\x18\x19 \x01(\bR\x10withoutRevisions\x12:\n" +
+	"\vchart_facts\x18\x1a \x03(\v2\x19.switchyard.v1.ChartFactsR\n" +
+	"chartFacts\x120\n" +
+	"\x14assume_lookups_empty\x18\x1b \x01(\bR\x12assumeLookupsEmpty\"\xa0\x01\n" +
 	"\n" +
 	"FleetInput\x12)\n" +
 	"\x04file\x18\x01 \x01(\v2\x13.switchyard.v1.FileH\x00R\x04file\x126\n" +
@@ -1503,7 +1554,7 @@ const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\n" +
 	"components\x18\x01 \x03(\tR\n" +
 	"components\x12\x1a\n" +
-	"\bclusters\x18\x02 \x03(\tR\bclusters\"\xfd\x02\n" +
+	"\bclusters\x18\x02 \x03(\tR\bclusters\"\xbc\x03\n" +
 	"\fPlanResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.switchyard.v1.PlanHeaderH\x00R\x06header\x12-\n" +
 	"\x04step\x18\x02 \x01(\v2\x17.switchyard.v1.PlanStepH\x00R\x04step\x126\n" +
@@ -1511,7 +1562,8 @@ const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\aencoded\x18\x06 \x01(\v2\x1a.switchyard.v1.EncodedPartH\x00R\aencoded\x122\n" +
 	"\aproblem\x18\b \x01(\v2\x16.switchyard.v1.ProblemH\x00R\aproblem\x123\n" +
 	"\bstrategy\x18\n" +
-	" \x01(\v2\x17.switchyard.v1.StrategyR\bstrategy\x12(\n" +
+	" \x01(\v2\x17.switchyard.v1.StrategyR\bstrategy\x12=\n" +
+	"\fopen_lookups\x18e \x01(\v2\x1a.switchyard.v1.OpenLookupsR\vopenLookups\x12(\n" +
 	"\x10all_fields_known\x18d \x01(\bR\x0eallFieldsKnownB\x06\n" +
 	"\x04part\"\xc5\x02\n" +
 	"\aProblem\x12\x12\n" +
@@ -1532,14 +1584,15 @@ const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\bfeatures\x18\x02 \x03(\tR\bfeatures\x12*\n" +
 	"\x11max_message_bytes\x18\x03 \x01(\x04R\x0fmaxMessageBytes\x12!\n" +
 	"\fmax_clusters\x18\x04 \x01(\rR\vmaxClusters\x12E\n" +
-	"\x11max_planning_time\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x0fmaxPlanningTime\"\xe4\x01\n" +
+	"\x11max_planning_time\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x0fmaxPlanningTime\"\x97\x02\n" +
 	"\x06Design\x12\x1c\n" +
 	"\bdocument\x18\x01 \x01(\tH\x00R\bdocument\x129\n" +
 	"\n" +
 	"structured\x18\x02 \x01(\v2\x17.google.protobuf.StructH\x00R\n" +
 	"structured\x12,\n" +
 	"\x05files\x18\x03 \x01(\v2\x14.switchyard.v1.FilesH\x00R\x05files\x12I\n" +
-	"\x10files_by_cluster\x18\x04 \x01(\v2\x1d.switchyard.v1.FilesByClusterH\x00R\x0efilesByClusterB\b\n" +
+	"\x10files_by_cluster\x18\x04 \x01(\v2\x1d.switchyard.v1.FilesByClusterH\x00R\x0efilesByCluster\x121\n" +
+	"\x05chart\x18\x05 \x01(\v2\x19.switchyard.v1.ChartInputH\x00R\x05chartB\b\n" +
 	"\x06source\"B\n" +
 	"\x0eFilesByCluster\x120\n" +
 	"\x06groups\x18\x01 \x03(\v2\x18.switchyard.v1.FileGroupR\x06groups\"R\n" +
@@ -1611,19 +1664,22 @@ var file_switchyard_v1_planner_service_proto_goTypes = []any{
 	(Operation)(0),                                // 15: switchyard.v1.Operation
 	(*RunOptions)(nil),                            // 16: switchyard.v1.RunOptions
 	(*Image)(nil),                                 // 17: switchyard.v1.Image
-	(*Fleet)(nil),                                 // 18: switchyard.v1.Fleet
-	(*PlanHeader)(nil),                            // 19: switchyard.v1.PlanHeader
-	(*PlanStep)(nil),                              // 20: switchyard.v1.PlanStep
-	(*PlanTrailer)(nil),                           // 21: switchyard.v1.PlanTrailer
-	(*EncodedPart)(nil),                           // 22: switchyard.v1.EncodedPart
-	(*Strategy)(nil),                              // 23: switchyard.v1.Strategy
-	(*Position)(nil),                              // 24: switchyard.v1.Position
-	(*NamedOption)(nil),                           // 25: switchyard.v1.NamedOption
-	(*durationpb.Duration)(nil),                   // 26: google.protobuf.Duration
-	(*structpb.Struct)(nil),                       // 27: google.protobuf.Struct
-	(*structpb.Value)(nil),                        // 28: google.protobuf.Value
-	(AdapterProtocol)(0),                          // 29: switchyard.v1.AdapterProtocol
-	(*Chart)(nil),                                 // 30: switchyard.v1.Chart
+	(*ChartFacts)(nil),                            // 18: switchyard.v1.ChartFacts
+	(*Fleet)(nil),                                 // 19: switchyard.v1.Fleet
+	(*PlanHeader)(nil),                            // 20: switchyard.v1.PlanHeader
+	(*PlanStep)(nil),                              // 21: switchyard.v1.PlanStep
+	(*PlanTrailer)(nil),                           // 22: switchyard.v1.PlanTrailer
+	(*EncodedPart)(nil),                           // 23: switchyard.v1.EncodedPart
+	(*Strategy)(nil),                              // 24: switchyard.v1.Strategy
+	(*OpenLookups)(nil),                           // 25: switchyard.v1.OpenLookups
+	(*Position)(nil),                              // 26: switchyard.v1.Position
+	(*NamedOption)(nil),                           // 27: switchyard.v1.NamedOption
+	(*durationpb.Duration)(nil),                   // 28: google.protobuf.Duration
+	(*structpb.Struct)(nil),                       // 29: google.protobuf.Struct
+	(*ChartInput)(nil),                            // 30: switchyard.v1.ChartInput
+	(*structpb.Value)(nil),                        // 31: google.protobuf.Value
+	(AdapterProtocol)(0),                          // 32: switchyard.v1.AdapterProtocol
+	(*Chart)(nil),                                 // 33: switchyard.v1.Chart
 }
 var file_switchyard_v1_planner_service_proto_depIdxs = []int32{
 	7,  // 0: switchyard.v1.PlanRequest.design:type_name -> switchyard.v1.Design
@@ -1634,37 +1690,40 @@ var file_switchyard_v1_planner_service_proto_depIdxs = []int32{
 	1,  // 5: switchyard.v1.PlanRequest.fleet:type_name -> switchyard.v1.FleetInput
 	11, // 6: switchyard.v1.PlanRequest.patches:type_name -> switchyard.v1.File
 	17, // 7: switchyard.v1.PlanRequest.images:type_name -> switchyard.v1.Image
-	11, // 8: switchyard.v1.FleetInput.file:type_name -> switchyard.v1.File
-	18, // 9: switchyard.v1.FleetInput.structured:type_name -> switchyard.v1.Fleet
-	19, // 10: switchyard.v1.PlanResponse.header:type_name -> switchyard.v1.PlanHeader
-	20, // 11: switchyard.v1.PlanResponse.step:type_name -> switchyard.v1.PlanStep
-	21, // 12: switchyard.v1.PlanResponse.trailer:type_name -> switchyard.v1.PlanTrailer
-	22, // 13: switchyard.v1.PlanResponse.encoded:type_name -> switchyard.v1.EncodedPart
-	4,  // 14: switchyard.v1.PlanResponse.problem:type_name -> switchyard.v1.Problem
-	23, // 15: switchyard.v1.PlanResponse.strategy:type_name -> switchyard.v1.Strategy
-	24, // 16: switchyard.v1.Problem.at:type_name -> switchyard.v1.Position
-	25, // 17: switchyard.v1.Problem.named_options:type_name -> switchyard.v1.NamedOption
-	26, // 18: switchyard.v1.PlannerServiceGetCapabilitiesResponse.max_planning_time:type_name -> google.protobuf.Duration
-	27, // 19: switchyard.v1.Design.structured:type_name -> google.protobuf.Struct
-	10, // 20: switchyard.v1.Design.files:type_name -> switchyard.v1.Files
-	8,  // 21: switchyard.v1.Design.files_by_cluster:type_name -> switchyard.v1.FilesByCluster
-	9,  // 22: switchyard.v1.FilesByCluster.groups:type_name -> switchyard.v1.FileGroup
-	11, // 23: switchyard.v1.FileGroup.files:type_name -> switchyard.v1.File
-	11, // 24: switchyard.v1.Files.files:type_name -> switchyard.v1.File
-	13, // 25: switchyard.v1.Registry.registrants:type_name -> switchyard.v1.Registrant
-	14, // 26: switchyard.v1.Registry.models:type_name -> switchyard.v1.Model
-	28, // 27: switchyard.v1.Registrant.port:type_name -> google.protobuf.Value
-	29, // 28: switchyard.v1.Registrant.protocol:type_name -> switchyard.v1.AdapterProtocol
-	30, // 29: switchyard.v1.Model.chart:type_name -> switchyard.v1.Chart
-	0,  // 30: switchyard.v1.PlannerService.Plan:input_type -> switchyard.v1.PlanRequest
-	5,  // 31: switchyard.v1.PlannerService.GetCapabilities:input_type -> switchyard.v1.PlannerServiceGetCapabilitiesRequest
-	3,  // 32: switchyard.v1.PlannerService.Plan:output_type -> switchyard.v1.PlanResponse
-	6,  // 33: switchyard.v1.PlannerService.GetCapabilities:output_type -> switchyard.v1.PlannerServiceGetCapabilitiesResponse
-	32, // [32:34] is the sub-list for method output_type
-	30, // [30:32] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	18, // 8: switchyard.v1.PlanRequest.chart_facts:type_name -> switchyard.v1.ChartFacts
+	11, // 9: switchyard.v1.FleetInput.file:type_name -> switchyard.v1.File
+	19, // 10: switchyard.v1.FleetInput.structured:type_name -> switchyard.v1.Fleet
+	20, // 11: switchyard.v1.PlanResponse.header:type_name -> switchyard.v1.PlanHeader
+	21, // 12: switchyard.v1.PlanResponse.step:type_name -> switchyard.v1.PlanStep
+	22, // 13: switchyard.v1.PlanResponse.trailer:type_name -> switchyard.v1.PlanTrailer
+	23, // 14: switchyard.v1.PlanResponse.encoded:type_name -> switchyard.v1.EncodedPart
+	4,  // 15: switchyard.v1.PlanResponse.problem:type_name -> switchyard.v1.Problem
+	24, // 16: switchyard.v1.PlanResponse.strategy:type_name -> switchyard.v1.Strategy
+	25, // 17: switchyard.v1.PlanResponse.open_lookups:type_name -> switchyard.v1.OpenLookups
+	26, // 18: switchyard.v1.Problem.at:type_name -> switchyard.v1.Position
+	27, // 19: switchyard.v1.Problem.named_options:type_name -> switchyard.v1.NamedOption
+	28, // 20: switchyard.v1.PlannerServiceGetCapabilitiesResponse.max_planning_time:type_name -> google.protobuf.Duration
+	29, // 21: switchyard.v1.Design.structured:type_name -> google.protobuf.Struct
+	10, // 22: switchyard.v1.Design.files:type_name -> switchyard.v1.Files
+	8,  // 23: switchyard.v1.Design.files_by_cluster:type_name -> switchyard.v1.FilesByCluster
+	30, // 24: switchyard.v1.Design.chart:type_name -> switchyard.v1.ChartInput
+	9,  // 25: switchyard.v1.FilesByCluster.groups:type_name -> switchyard.v1.FileGroup
+	11, // 26: switchyard.v1.FileGroup.files:type_name -> switchyard.v1.File
+	11, // 27: switchyard.v1.Files.files:type_name -> switchyard.v1.File
+	13, // 28: switchyard.v1.Registry.registrants:type_name -> switchyard.v1.Registrant
+	14, // 29: switchyard.v1.Registry.models:type_name -> switchyard.v1.Model
+	31, // 30: switchyard.v1.Registrant.port:type_name -> google.protobuf.Value
+	32, // 31: switchyard.v1.Registrant.protocol:type_name -> switchyard.v1.AdapterProtocol
+	33, // 32: switchyard.v1.Model.chart:type_name -> switchyard.v1.Chart
+	0,  // 33: switchyard.v1.PlannerService.Plan:input_type -> switchyard.v1.PlanRequest
+	5,  // 34: switchyard.v1.PlannerService.GetCapabilities:input_type -> switchyard.v1.PlannerServiceGetCapabilitiesRequest
+	3,  // 35: switchyard.v1.PlannerService.Plan:output_type -> switchyard.v1.PlanResponse
+	6,  // 36: switchyard.v1.PlannerService.GetCapabilities:output_type -> switchyard.v1.PlannerServiceGetCapabilitiesResponse
+	35, // [35:37] is the sub-list for method output_type
+	33, // [33:35] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_planner_service_proto_init() }
@@ -1672,6 +1731,7 @@ func file_switchyard_v1_planner_service_proto_init() {
 	if File_switchyard_v1_planner_service_proto != nil {
 		return
 	}
+	file_switchyard_v1_chart_proto_init()
 	file_switchyard_v1_fleet_proto_init()
 	file_switchyard_v1_plan_proto_init()
 	file_switchyard_v1_planner_service_proto_msgTypes[1].OneofWrappers = []any{
@@ -1690,6 +1750,7 @@ func file_switchyard_v1_planner_service_proto_init() {
 		(*Design_Structured)(nil),
 		(*Design_Files)(nil),
 		(*Design_FilesByCluster)(nil),
+		(*Design_Chart)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

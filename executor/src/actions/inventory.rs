@@ -7,6 +7,7 @@
 pub(super) mod adapter_left_overs;
 pub(super) mod declarations;
 mod generated;
+pub(super) mod helm_release;
 mod items;
 pub(super) mod left_overs;
 pub(super) mod list;

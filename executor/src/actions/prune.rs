@@ -29,7 +29,7 @@ use super::{
     direct::DirectActions,
     gone::{RemovalWait, WorkloadNeeds},
     inventory::{
-        Labelled, adapter_left_overs,
+        Labelled, adapter_left_overs, helm_release,
         left_overs::Dropped,
         needs::note_needs,
         order::{Wave, waves},
@@ -183,6 +183,9 @@ impl<'a> Pruner<'a> {
     /// `verdict`.
     pub(super) async fn after_steps(&self, verdict: RunVerdict) -> LeftOverResults {
         let mut search = self.rest(verdict).await;
+        if !self.cx.plan.dry_run && verdict == RunVerdict::Succeeded {
+            self.adopt_from_helm(&mut search.found).boxed().await;
+        }
         if self.cx.plan.dry_run && verdict != RunVerdict::Cancelled {
             search.digest =
                 self.stop.run_until_cancelled(self.direct.digest().boxed()).await.flatten();
@@ -193,6 +196,20 @@ impl<'a> Pruner<'a> {
         search.warnings.extend(self.about_other_namespaces());
         search.released = self.released(verdict);
         search
+    }
+
+    /// Labels the left-overs of a Helm release. A failure replaces the result of its object in
+    /// `found`, and so fails the run.
+    async fn adopt_from_helm(&self, found: &mut Vec<LeftOver>) {
+        let plan = &self.cx.plan;
+        for at in plan.clusters.keys().filter(|&at| plan.sources.release_on(at).is_some()) {
+            let inventory = &self.direct.inventory;
+            let adopting = helm_release::adopt(self.cx, inventory, at, search_deadline(plan));
+            if let Some(failed) = adopting.await {
+                found.retain(|other| other.cluster != at || other.object.uid != failed.object.uid);
+                found.push(failed);
+            }
+        }
     }
 
     /// Returns the recorded components of adapters that are gone, or no longer an adapter's.

@@ -2,7 +2,6 @@
 
 use std::{
     fmt::Display,
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -88,17 +87,7 @@ pub(super) fn unusable_file(flag: &str, path: &Path, why: impl Display) -> progr
 
 /// Returns the helm at `program`, or else the one on `PATH`.
 pub(crate) fn helm(program: Option<PathBuf>) -> Result<Helm, program::Error> {
-    let is_program = |path: &Path| {
-        path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-    };
-    let Some(path) = program else { return Ok(Helm::new(None)) };
-    if !is_program(&path) {
-        return Err(unusable_file("--helm", &path, "not an executable file"));
-    }
-
-    // Helm is started in another directory.
-    let absolute = std::path::absolute(&path).map_err(|why| unusable_file("--helm", &path, why))?;
-    Ok(Helm::new(Some(absolute)))
+    switchyard_service::helm::Helm::of_flag(program.as_deref()).map(Helm::new)
 }
 
 /// Returns the shipped health rules, with those of the file at `path` if there is one.

@@ -1,17 +1,16 @@
 //! The executor inside another program, such as the `switchyard` command.
 //!
 //! It opens no listening socket, and installs neither a tracing subscriber nor a signal handler. A
-//! program that installs charts calls [`become_helm`](crate::become_helm) first in its `main`.
+//! program that installs charts calls [`helm::become_helm`] first in its `main`.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use switchyard_service::{Shutdown, budget::Budget, config::MAX_HELD_BYTES, program};
+use switchyard_service::{Shutdown, budget::Budget, config::MAX_HELD_BYTES, helm, program};
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 pub use crate::{
     api::config::StartError,
-    clients::helm::archive::read_yaml as read_as_helm,
     mask::{is_secret_variable, number_spellings},
     policy::diff::whole::Masker,
 };
@@ -23,7 +22,6 @@ use crate::{
     clients::{
         adapter::{Adapters, allow::AddressPattern},
         addresses::Reach,
-        helm,
         prometheus::UnlistedUrlPolicy,
     },
     engine::{
@@ -244,12 +242,6 @@ impl Embedded {
         self.engine.kept_connections.begin(ConnectionUse::MayWrite);
     }
 
-    /// Reports whether a context gets its credentials from an exec plugin, which may ask a person
-    /// to log in.
-    pub fn has_plugin(&self, context: &str) -> bool {
-        self.engine.access.has_plugin(context)
-    }
-
     /// Returns a client for a context, with the credentials that a run has.
     ///
     /// # Errors
@@ -302,12 +294,6 @@ impl Embedded {
         let engine = self.engine.clone();
         tokio::spawn(async move { engine.close_store().await }).await.ok();
     }
-}
-
-/// Reads the output of `helm version --short`. Returns whether that is Helm 3; `None` if it is too
-/// old.
-pub fn is_helm_three(output: &str) -> Option<bool> {
-    helm::Major::of(output).ok().map(|major| major == helm::Major::Three)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! a `tonic::Status`.
 
 mod access;
+mod chart_facts;
 mod deploy;
 mod deployments;
 mod incoming;

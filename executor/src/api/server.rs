@@ -18,7 +18,7 @@ use super::{
     grpc,
 };
 use crate::{
-    clients::{adapter::Adapters, addresses::Reach, helm, prometheus::UnlistedUrlPolicy},
+    clients::{adapter::Adapters, addresses::Reach, prometheus::UnlistedUrlPolicy},
     engine::{self, callers::Callers, history::ProgramKind, rollouts::Rollouts},
     kubernetes::client::{access::Access, connector::Connector, impersonation},
 };
@@ -64,6 +64,7 @@ const POLLED: [&str; 12] = [
 const WITH_RULE: &[&str] = &[
     EXECUTE,
     "/switchyard.v1.ExecutorService/Deploy",
+    "/switchyard.v1.DeploymentService/GetChartFacts",
     "/switchyard.v1.DeploymentService/GetCluster",
     "/switchyard.v1.DeploymentService/GetRevision",
     "/switchyard.v1.DeploymentService/GetStatus",
@@ -234,7 +235,7 @@ async fn serve(
         history.restored_at = restored_at;
     }
     // Failing to remove old folders must not prevent the start.
-    tokio::task::spawn_blocking(helm::sweep).await.ok();
+    tokio::task::spawn_blocking(switchyard_service::helm::sweep).await.ok();
     for trouble in access.problems() {
         tracing::warn!(trouble, "a context of --kubeconfig cannot be used");
     }

@@ -16,7 +16,7 @@ use super::{
     intake::Accepted,
     permissions::{self, Rights},
 };
-use crate::in_use::InUse;
+use switchyard_service::in_use::InUse;
 
 /// How an executor treats its callers.
 #[derive(Default)]

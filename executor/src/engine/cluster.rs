@@ -12,7 +12,10 @@ use super::{
 use crate::{
     clients::user_agent,
     kubernetes::{
-        client::{self, Connection, discovery::capabilities},
+        client::{
+            self, Connection,
+            discovery::capabilities::{self, ServedApis},
+        },
         objects::Cluster,
     },
     policy::responses::capped,
@@ -31,14 +34,9 @@ impl Engine {
 
         let read = capabilities::read(&connection, check_deadline()).await;
         let apis = read.map_err(|error| unusable(error.to_string()))?;
-        let warnings = apis.stale.iter().map(|api_version| {
-            let shown: String = api_version.chars().take(MAX_INFO).collect();
-            format!("the kinds of {shown} cannot be read, because its server does not respond")
-        });
-
         Ok(v1::GetClusterResponse {
             cluster: Some(preflight::info(&Cluster::new(connection, self.rules.clone()))),
-            warnings: warnings.collect(),
+            warnings: warnings_of(&apis),
             api_versions: apis.names.into_iter().collect(),
         })
     }
@@ -54,4 +52,12 @@ impl Engine {
             preflight::cluster_config(self, (name, source), caller, agent).await?;
         Connection::connect(name, cluster_config, known, check_deadline()).await
     }
+}
+
+pub(super) fn warnings_of(apis: &ServedApis) -> Vec<String> {
+    let warnings = apis.stale.iter().map(|api_version| {
+        let shown: String = api_version.chars().take(MAX_INFO).collect();
+        format!("the kinds of {shown} cannot be read, because its server does not respond")
+    });
+    warnings.collect()
 }

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures::future::OptionFuture;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, OptionFuture},
+};
 use switchyard_proto::v1;
 use switchyard_service::auth::Identity;
 use tokio::time::Instant;
@@ -282,6 +285,23 @@ impl Engine {
         design: Option<&str>,
         namespace: &str,
     ) -> Result<(Arc<Cluster>, RecordedDeployments), ListError> {
+        let list = |cluster: Arc<Cluster>| {
+            let listing = async move {
+                let records = self.list_records(&cluster, design, namespace).await?;
+                Ok((cluster, records))
+            };
+            listing.boxed()
+        };
+        self.read_cluster(caller, (name, source), list).await
+    }
+
+    /// Connects to a cluster and calls `read`, which is repeated if the connection can be repaired.
+    pub(super) async fn read_cluster<'a, T>(
+        &self,
+        caller: Option<&Identity>,
+        (name, source): (&str, &AccessSource),
+        read: impl Fn(Arc<Cluster>) -> BoxFuture<'a, Result<T, ListError>>,
+    ) -> Result<T, ListError> {
         let failed = |error: client::Error| {
             ListError::Failed(ReadError::Unusable(capped(&error.to_string())))
         };
@@ -293,10 +313,8 @@ impl Engine {
             None => Connection::unproven(name, cluster_config, known),
         };
         let mut connection = connection.map_err(failed)?;
-        let list = async |connection: &Connection| {
-            let cluster = Arc::new(Cluster::new(connection.for_reads(), self.rules.clone()));
-            let records = self.list_records(&cluster, design, namespace).await?;
-            Ok((cluster, records))
+        let list = |connection: &Connection| {
+            read(Arc::new(Cluster::new(connection.for_reads(), self.rules.clone())))
         };
         let began = Instant::now();
         match list(&connection).await {

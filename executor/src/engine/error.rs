@@ -68,6 +68,11 @@ pub(crate) enum Error {
         list(.0, |adapter| &adapter.address)
     )]
     AdaptersNotAllowed(Vec<NotAllowed>),
+    #[error(
+        "run {run_id} has changed the deployment on cluster {cluster} while the chart was rendered; \
+         nothing was written. Repeat the request"
+    )]
+    ChartFactsOutdated { cluster: String, run_id: String },
     /// Each object that is not as the caller expects, and its state.
     #[error("{}; nothing was written", changed(.0.len()))]
     Changed(Vec<(String, String)>),
@@ -230,6 +235,7 @@ impl Error {
             Self::Store(store::Error::Unreadable(_)) => refusal(ErrorReason::StoreUnreadable, text),
             Self::Store(_) => refusal(ErrorReason::StoreUnavailable, text).retry_after(RETRY_AFTER),
             Self::RequestTaken
+            | Self::ChartFactsOutdated { .. }
             | Self::Superseded(_)
             | Self::UnknownOwnRun
             | Self::AlreadyEnded(_) => {

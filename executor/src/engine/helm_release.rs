@@ -3,16 +3,19 @@
 //! undeploy would run its delete hooks.
 
 use futures::{FutureExt as _, future::join_all};
-use switchyard_proto::v1;
-
-use super::{
-    error::Error,
-    preflight::{check_deadline, refuse_obstacles},
-    state::Engine,
+use switchyard_proto::v1::{self, Operation};
+use switchyard_service::{
+    message,
+    message::{
+        UserMessage,
+        options::{FROM_HELM, KEEP_OBJECTS},
+    },
 };
+
+use super::{error::Error, preflight::check_deadline, state::Engine};
 use crate::{
     actions::ClusterHandle,
-    kubernetes::objects::{Cluster, helm_record},
+    kubernetes::objects::{Cluster, helm_record::HelmRecord, listing::ListError},
     plan::{ClusterIx, Clusters, Plan},
 };
 
@@ -22,15 +25,15 @@ pub(super) async fn refuse(
     plan: &Plan,
     sites: &Clusters<ClusterHandle>,
 ) -> Result<(), Error> {
-    // A command that reaches the clusters itself has looked already, before it rendered the chart.
-    let is_checked = engine.access.is_of_a_user();
-    if is_checked || plan.tests() || plan.options.keep_objects || !plan.instance.is_empty() {
+    if plan.tests() || plan.options.keep_objects || !plan.instance.is_empty() {
         return Ok(());
     }
 
     let checks =
         sites.iter_enumerated().map(|(at, site)| obstacle(engine, plan, at, &site.cluster).boxed());
-    refuse_obstacles(sites, join_all(checks).await)
+    let obstacles = sites.iter().zip(join_all(checks).await);
+    let obstacles = obstacles.filter_map(|(site, why)| Some((site.cluster.name.clone(), why?)));
+    Error::refuse_unusable(obstacles.collect())
 }
 
 /// Returns why the plan must not run on a cluster.
@@ -39,7 +42,7 @@ async fn obstacle(
     plan: &Plan,
     at: ClusterIx,
     cluster: &Cluster,
-) -> Option<String> {
+) -> Option<UserMessage> {
     let is_of_a_chart = plan.sources.on(at).is_some_and(is_new_rendering)
         || (plan.undeploys()
             && plan.steps.is_empty()
@@ -48,25 +51,38 @@ async fn obstacle(
         return None;
     }
 
-    let name = &plan.design.name;
-    let namespace = &plan.options.default_namespace;
-    let advice = if plan.undeploys() {
-        "`helm uninstall` removes it, and `switchyard undeploy --keep-objects` leaves it to Helm \
-         alone"
+    in_the_way(cluster, (&plan.options.default_namespace, &plan.design.name), plan.operation).await
+}
+
+/// Returns why a chart must not be deployed or undeployed under this name.
+pub(super) async fn in_the_way(
+    cluster: &Cluster,
+    (namespace, name): (&str, &str),
+    operation: Operation,
+) -> Option<UserMessage> {
+    let advice = if operation == Operation::Undeploy {
+        message!(
+            "`helm uninstall` removes it, and an undeploy with {} leaves it to Helm alone",
+            KEEP_OBJECTS
+        )
     } else {
-        "`switchyard deploy --from-helm` takes it over"
+        message!("deploying the chart with {} takes it over", FROM_HELM)
     };
-    match helm_record::has_release(cluster, namespace, name, check_deadline()).await {
-        Ok(false) => None,
-        Ok(true) => Some(format!("{name} is a Helm release in namespace {namespace}; {advice}")),
+
+    match HelmRecord::find(cluster, (namespace, name), check_deadline()).await {
+        // Credentials that may not list Secrets could not use helm either.
+        Ok(None) | Err(ListError::Forbidden(_)) => None,
+        Ok(Some(_)) => {
+            Some(message!("{name} is a Helm release in namespace {namespace}; {}", advice))
+        }
         Err(why) => {
-            Some(format!("cannot check whether {name} is a Helm release: {why}; try again"))
+            Some(format!("cannot check whether {name} is a Helm release: {why}; try again").into())
         }
     }
 }
 
 /// Reports whether the caller has rendered a chart for this run, and does not take the release
-/// over. A stored plan and the adoption before a takeover do not say whether they install.
+/// over. A stored plan does not say whether it installs.
 fn is_new_rendering(source: &v1::PlanSource) -> bool {
     source.chart.is_some() && source.is_install.is_some() && source.replaces.is_none()
 }

@@ -9,11 +9,11 @@ use std::{
 };
 
 use switchyard_proto::v1;
+use switchyard_service::in_use::InUse;
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::{
     clients::webhook::Webhook,
-    in_use::InUse,
     kubernetes::client::fence::Fence,
     plan::{Plan, design_key},
     store::{self, Store, Subscriber},

@@ -105,6 +105,11 @@ pub(crate) enum Error {
          checks and approvals; send all responses of the Plan call to StartRollout"
     )]
     HasStages,
+    #[error(
+        "the chart was rendered without facts about its clusters, and could replace generated \
+         passwords and earlier values; call Deploy, or send the facts from GetChartFacts to Plan"
+    )]
+    LacksChartFacts,
     /// The caller cancelled before the plan was complete.
     #[error("cancelled before the plan was complete; nothing was started")]
     Cancelled,
@@ -403,7 +408,7 @@ impl Intake {
     ) -> Result<Option<Accepted>, Error> {
         match known(*kind, "encoded.kind")? {
             v1::PlanPartKind::Unspecified => {
-                invalid("encoded.kind", "must be header, step or trailer")
+                invalid("encoded.kind", "must be header, step, source or trailer")
             }
             v1::PlanPartKind::Header => {
                 let header = decode("switchyard.v1.PlanHeader", "header", bytes)?;
@@ -418,6 +423,10 @@ impl Intake {
                 let step = decode("switchyard.v1.PlanStep", &field, bytes)?;
                 self.step(step, Some(bytes))?;
                 Ok(None)
+            }
+            v1::PlanPartKind::Source => {
+                let source = decode("switchyard.v1.PlanSource", "source", bytes)?;
+                self.take(Some(Part::Source(source)))
             }
             v1::PlanPartKind::Trailer => {
                 let trailer = decode("switchyard.v1.PlanTrailer", "trailer", bytes)?;

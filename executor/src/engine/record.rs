@@ -5,6 +5,7 @@
 //! warning.
 
 mod clean_up;
+pub(super) mod helm;
 mod store;
 mod workloads;
 

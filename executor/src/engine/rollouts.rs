@@ -25,6 +25,8 @@ mod verified;
 mod watched;
 mod webhooks;
 
+use switchyard_service::in_use::InUse;
+
 use std::{
     collections::BTreeSet,
     sync::{Arc, atomic::AtomicUsize},
@@ -38,10 +40,7 @@ use super::{
     history::{History, ProgramKind},
     state::Engine,
 };
-use crate::{
-    in_use::InUse,
-    store::{rollouts::RolloutKey, tasks::OF_SERVERS},
-};
+use crate::store::{rollouts::RolloutKey, tasks::OF_SERVERS};
 
 /// The rollouts of a store, as one executor has them.
 pub(crate) struct Rollouts {

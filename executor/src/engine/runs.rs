@@ -17,7 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use prost_types::Timestamp;
 use switchyard_proto::{Kept, v1};
-use switchyard_service::{budget::Budget, status::capped};
+use switchyard_service::{budget::Budget, in_use::InUse, status::capped};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use self::cancelled::CancelledRequests;
@@ -27,7 +27,6 @@ use super::{
     permissions::{Origin, request_key},
 };
 use crate::{
-    in_use::InUse,
     kubernetes::locks::LockConflict,
     plan::Plan,
     policy::{deployment::describe, request::RequestDigest},

@@ -18,6 +18,7 @@ use tracing::{Instrument, Span};
 use super::{
     by_name,
     callers::{self, StoredCaller},
+    chart_facts,
     claims::{self, HeldClaim},
     error::Error,
     fleet, helm_release,
@@ -171,6 +172,11 @@ impl StartingRun {
                 order::check(history.as_deref(), &attempts).await?;
             }
             fleet::refuse_forgotten(&self.accepted.plan, &checked.sites)?;
+            // A digest is the stricter check, and a follow-up goes on from the run that has changed
+            // the record.
+            if self.accepted.approval.is_none() && self.accepted.follows.is_none() {
+                chart_facts::refuse_outdated(&self.accepted.plan, &self.locks)?;
+            }
         }
         let (checkpoints, mut earlier) = Box::pin(self.first_checkpoints(&checked)).await?;
         // A store has every run that may have written, and the request would have joined that run.

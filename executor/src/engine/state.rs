@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use switchyard_service::{budget::Budget, shutdown::Shutdown};
+use switchyard_service::{budget::Budget, in_use::InUse, shutdown::Shutdown};
 use tokio_util::task::TaskTracker;
 
 use super::{
@@ -14,7 +14,6 @@ use crate::{
         helm::Helm,
         prometheus,
     },
-    in_use::InUse,
     kubernetes::{
         client::{access::Access, discovery::DiscoveryCache, kept::KeptConnections},
         locks::Locking,

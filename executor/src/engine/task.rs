@@ -23,7 +23,7 @@ use super::{
     log::Logged,
     order,
     preflight::{self, PreflightResult},
-    record::{Recording, RevisionWriteResults},
+    record::{self, Recording, RevisionWriteResults},
     runs::{self, Run},
     state::Engine,
 };
@@ -31,7 +31,10 @@ use crate::{
     actions::{
         Actions, ClusterHandle, Compare, DirectActions, DryRun, Execute, chart::ChartInstaller,
     },
-    kubernetes::{locks::Locks, objects::lease::ReleaseReason},
+    kubernetes::{
+        locks::Locks,
+        objects::{Cluster, lease::ReleaseReason},
+    },
     plan::{Clusters, Plan, RunMode},
     policy::resume::ResumeState,
     run::{
@@ -137,6 +140,7 @@ impl RunTask {
             has_successors,
             recording,
             plan,
+            clusters: sites.iter().map(|site| site.cluster.clone()).collect(),
             locks,
             run,
             span,
@@ -202,6 +206,7 @@ fn share_limits(engine: &Engine, plan: &Plan, sites: &Clusters<ClusterHandle>) -
 struct StartedRun {
     recording: Recording,
     plan: Arc<Plan>,
+    clusters: Clusters<Arc<Cluster>>,
     locks: Locks,
     run: Arc<Run>,
     span: Span,
@@ -351,6 +356,9 @@ impl StartedRun {
         }
         if matches!(release_reason, ReleaseReason::Ended(_)) {
             locks.note(&ending.inventories, within / 2).await;
+            let clusters = (&self.clusters, locks);
+            warnings
+                .extend(record::helm::remove_releases(plan, clusters, &ending, within / 4).await);
         }
 
         locks.release(within, release_reason).await;

@@ -29,7 +29,7 @@ use futures::{
     stream::FuturesUnordered,
 };
 use switchyard_service::{message::UserMessage, status::capped};
-use tokio::time::Duration;
+use tokio::time::{Duration, Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
 
@@ -48,6 +48,7 @@ use crate::{
             LeftBehind, RENEWAL, ReleaseReason, TERM,
         },
     },
+    plan::ClusterIx,
     policy::deployment::{self, Deployment},
 };
 
@@ -672,6 +673,27 @@ impl Locks {
         for error in join_all(notes).await.into_iter().filter_map(Result::err) {
             tracing::warn!(?error, "cannot record the design's kinds in its Lease");
         }
+    }
+
+    /// Writes the end of the run to the Leases of a cluster, and keeps them.
+    pub(crate) async fn write_record(
+        &self,
+        at: ClusterIx,
+        deadline: Instant,
+    ) -> Result<(), lease::Error> {
+        let no_lease = || lease::Error::Failed("the run has no Lease".into());
+        let record =
+            self.records.get(usize::from(at)).and_then(Option::as_ref).ok_or_else(no_lease)?;
+
+        let mut written = Err(no_lease());
+        for held in self.held.iter().filter(|held| Arc::ptr_eq(&held.cluster, &record.cluster)) {
+            let deployments = record.for_lease(&held.claim).ok_or_else(no_lease)?;
+            let within = deadline.saturating_duration_since(Instant::now());
+            let deadline = &mut lease::deadline().at_most(within);
+            written = written
+                .or(held.claim.note_deployments(&held.cluster, &deployments, deadline).await);
+        }
+        written
     }
 
     /// Releases the Leases within a time limit. A Lease that cannot be reached expires by itself.

@@ -18,6 +18,7 @@ pub(crate) mod listing;
 pub(crate) mod logs;
 pub(crate) mod look;
 pub(crate) mod look_back;
+pub(crate) mod lookup;
 pub(crate) mod metadata;
 mod names;
 pub(crate) mod namespace;

@@ -67,6 +67,15 @@ impl Sources {
         self.on(at).map_or(&[], |source| &source.provided_webhooks)
     }
 
+    /// Returns the Helm release that the run takes over on a cluster.
+    pub(crate) fn release_on(&self, at: ClusterIx) -> Option<&v1::HelmRelease> {
+        self.on(at)?.replaces.as_ref()
+    }
+
+    pub(crate) fn release_objects_on(&self, at: ClusterIx) -> &[v1::ObjectIdentity] {
+        self.release_on(at).map_or(&[], |release| &release.objects)
+    }
+
     pub(crate) fn replace_a_release(&self) -> bool {
         self.all.iter().any(|source| source.replaces.is_some())
     }

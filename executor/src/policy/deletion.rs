@@ -336,6 +336,10 @@ fn relation(
         return if owner == Owner::Ours { Ok(Relation::Owner(None)) } else { Err(protected()) };
     }
 
+    if !is_planned && instance.inherits(metadata) {
+        return Ok(Relation::Owner(None));
+    }
+
     let shares = matches!(role, PlanRelation::Planned { shares: true, .. });
     match (owner, Tracking::on(metadata)) {
         (Owner::Design(other), _) if object.has_contents() || shares => {
@@ -485,7 +489,8 @@ fn untouchable(
     let why = match plan {
         Plausible::Empty => "the plan is empty; check the input",
         Plausible::Of(origins)
-            if !origins.contains(tracking.map_or("", |tracking| &tracking.origin)) =>
+            if !origins.contains(tracking.map_or("", |tracking| &tracking.origin))
+                && !facts.instance.inherits(object.metadata) =>
         {
             "the input has no object in common with the deployment that left it, which may be \
              another one of the same name; check the input and the name"

@@ -52,6 +52,8 @@ pub(crate) struct Instance {
     /// Name of the Helm release that the deployment may have been before; empty for a further
     /// instance.
     pub(crate) release: String,
+    /// Whether the run takes that release over.
+    pub(crate) replaces_release: bool,
 }
 
 impl Instance {
@@ -68,6 +70,7 @@ impl Instance {
             } else {
                 String::new()
             },
+            replaces_release: plan.sources.replace_a_release(),
             former_id: plan.has_outer_id.then_some(from_name),
         }
     }
@@ -84,6 +87,14 @@ impl Instance {
             }
             owner => owner,
         }
+    }
+
+    /// Reports whether an object belongs to no design, but to the Helm release that the run takes
+    /// over.
+    pub(crate) fn inherits(&self, metadata: &Metadata) -> bool {
+        self.replaces_release
+            && owner(metadata, &self.id) == Owner::Nobody
+            && helm::Release::of(metadata).is_some_and(|release| release.is(self))
     }
 
     /// Reports whether the managed fields show an apply for this instance, in any format version.

@@ -17,7 +17,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::in_use::InUse;
+use switchyard_service::in_use::InUse;
 
 /// Initial value of an adaptive bound. API server and etcd work in batches, so the cost per object
 /// falls with the number in flight, up to about this many. A server with default settings does not

@@ -101,6 +101,7 @@ pub(crate) fn header(header: &v1::PlanHeader) -> v1::PlanHeader {
         clusters_differ: header.clusters_differ,
         versions: first_within(&header.versions, MAX_HEADER / 8),
         has_stages: header.has_stages,
+        lacks_chart_facts: header.lacks_chart_facts,
     }
 }
 

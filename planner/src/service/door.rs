@@ -30,7 +30,7 @@ use tonic::{
 use tonic_prost::{ProstCodec, ProstEncoder};
 use tower::{Service, service_fn};
 
-use super::{PlanStream, Planner, refuse, weigh::weigh};
+use super::{PlanStream, Planner, charts, refuse, weigh::weigh};
 use crate::budget::Budget;
 
 /// The planner as a gRPC service.
@@ -113,7 +113,10 @@ async fn plan(
     drop(bytes);
 
     let request = tonic::Request::from_parts(metadata, extensions, request);
-    planner.plan(request, size, budget.clone(), budget).await
+    if charts::has_chart(request.get_ref()) {
+        return Box::pin(charts::plan(planner, request, budget)).await;
+    }
+    planner.plan(request, size, (budget.clone(), budget), false).await
 }
 
 /// Refuses an encoded request that has fields of a later version. This decodes it once more, which

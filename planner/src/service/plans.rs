@@ -29,6 +29,7 @@ pub(super) struct Planning<'a> {
     pub(super) registry: &'a Registry,
     pub(super) limits: Limits,
     pub(super) traceparent: String,
+    pub(super) lacks_chart_facts: bool,
     pub(super) budget: &'a Budget,
     /// What the plans of the groups take while further groups are planned.
     pub(super) of_response: &'a Budget,
@@ -38,7 +39,7 @@ pub(super) struct Planning<'a> {
 /// parts.
 pub(super) struct Refused {
     pub(super) status: Status,
-    pub(super) why: Option<(plan::Refusal, Origins)>,
+    pub(super) why: Option<Box<(plan::Refusal, Origins)>>,
 }
 
 /// Clusters that get the same plan.
@@ -187,7 +188,8 @@ impl Planning<'_> {
         Ok(intake.messages(planned))
     }
 
-    fn sendable(&self, messages: Messages) -> Result<Parts, Refused> {
+    fn sendable(&self, mut messages: Messages) -> Result<Parts, Refused> {
+        messages.header.lacks_chart_facts = self.lacks_chart_facts;
         let parts = Parts::new(messages, self.traceparent.clone());
         let header = &parts.header;
         tracing::info!(
@@ -206,7 +208,7 @@ impl Planning<'_> {
     fn refused(&self, (why, origins): (plan::Refusal, Origins)) -> Refused {
         Refused {
             status: refuse::refusal(&why, &origins, self.budget).into_status(),
-            why: Some((why, origins)),
+            why: Some(Box::new((why, origins))),
         }
     }
 }
@@ -244,7 +246,7 @@ fn conflict(conflict: Conflict) -> Refused {
 
 /// Refuses a request that cannot be planned. An error in a structured design is reported like any
 /// other problem.
-fn unfit(unfit: Unfit) -> Refused {
+pub(super) fn unfit(unfit: Unfit) -> Refused {
     let why = match &unfit {
         Unfit::Design(problem) => {
             let problems = vec![Problem::clone(problem)];
@@ -255,5 +257,5 @@ fn unfit(unfit: Unfit) -> Refused {
         }
         Unfit::TooLarge { .. } | Unfit::Mistakes(_) => None,
     };
-    Refused { status: refuse::unfit(unfit).into_status(), why }
+    Refused { status: refuse::unfit(unfit).into_status(), why: why.map(Box::new) }
 }

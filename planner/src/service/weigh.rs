@@ -26,6 +26,10 @@ enum Shape {
     Fleet,
     /// A cluster or an override of a fleet.
     OfFleet,
+    Chart,
+    ChartFacts,
+    /// Values of some clusters, or the revisions of a release.
+    OfChart,
     /// Any message whose fields hold no messages.
     Flat,
 }
@@ -47,6 +51,8 @@ const REGISTRANT: usize = GROWING * size_of::<Registrant>() + 500;
 const MODEL: usize = GROWING * size_of::<Model>() + 700;
 /// Size of a part of a fleet, and of its copy in JSON.
 const OF_FLEET: usize = 800;
+/// Size of the facts about a cluster, or of a message within a chart or its facts.
+const OF_CHART: usize = 1000;
 /// Size assumed for an unknown field.
 const OTHER: usize = 200;
 
@@ -118,6 +124,10 @@ fn part(shape: Shape, field: u32) -> (usize, Shape) {
         // A check of a stage has as many fields as the stage.
         (Shape::OfFleet, 9) => (2 * OF_FLEET, Shape::Flat),
         (Shape::OfFleet, _) => (OF_FLEET, Shape::Flat),
+        (Shape::Design, 5) => (0, Shape::Chart),
+        (Shape::Request, 26) => (OF_CHART, Shape::ChartFacts),
+        (Shape::Chart, 3) | (Shape::ChartFacts, 8) => (OF_CHART, Shape::OfChart),
+        (Shape::ChartFacts, 9) | (Shape::OfChart, _) => (OF_CHART, Shape::Flat),
         _ => (OTHER, Shape::Flat),
     }
 }

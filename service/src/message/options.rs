@@ -55,9 +55,11 @@ declare! {
     DELETE_FOREIGN = delete_foreign: true;
     FLEET = fleet;
     FORCE_CONFLICTS = force_conflicts: true;
+    FROM_HELM = from_helm: true;
     HISTORY_MAX = history_max;
     INCLUDE_DEPENDENCIES = include_dependencies: true;
     INSTANCE = instance;
+    KEEP_OBJECTS = keep_objects: true;
     LEAVE_FLEET = leave_fleet: true;
     NAME = name;
     NO_HOOKS = hooks: HOOKS_NEVER;
@@ -67,12 +69,14 @@ declare! {
     PRUNE_AT_MOST = prune_at_most;
     RECREATE_IMMUTABLE = recreate_immutable: true;
     REMOVE_DEPENDENCIES = remove_dependencies: true;
+    RESET_VALUES = reset_values: true;
     REVISION = revision;
     ROLL_BACK_ON_CANCEL = roll_back_on_cancel: true;
     ROLL_BACK_ON_FAILURE = on_failure: ON_FAILURE_ROLL_BACK;
     TAKE_OVER = existing: EXISTING_TAKE_OVER;
     TAKE_OVER_MANAGERS = take_over_managers;
     UPGRADE_DEPENDENCIES = upgrade_dependencies: true;
+    VALUES = values;
     WITH_DEPENDENCIES = with_dependencies: true;
     WITH_DEPENDENTS = with_dependents: true;
     WITHOUT_REVISIONS = without_revisions: true;

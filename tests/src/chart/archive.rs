@@ -1,4 +1,6 @@
-//! Malformed chart archives, which helm would not create.
+//! Chart archives that are made without helm, including malformed ones.
+
+use std::path::Path;
 
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
@@ -17,6 +19,13 @@ impl Archive {
             about.len() as u64,
             about.as_bytes(),
         )
+    }
+
+    /// Returns the archive of all files in a chart's folder.
+    pub fn of_folder(folder: &Path) -> anyhow::Result<Bytes> {
+        let mut builder = Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+        builder.append_dir_all("chart", folder)?;
+        Self(builder).bytes()
     }
 
     /// Adds a file of `bytes` zeros.

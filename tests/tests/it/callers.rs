@@ -1,6 +1,7 @@
 //! Services that know their callers: real ServiceAccount tokens, and real RBAC on the auth cluster.
 
 mod auth_cluster;
+mod chart_lookups;
 mod console;
 mod fixture;
 mod follow_up;

@@ -1,6 +1,8 @@
 //! Deploy, which plans and executes in one call, and `switchyard serve`. The table in
 //! `callers::guarantees` has the guarantees that it shares with Execute.
 
+mod chart_limits;
+mod charts;
 mod planner;
 
 use futures::TryStreamExt as _;

@@ -180,7 +180,6 @@ impl<'a> LoadedProject<'a> {
                 described.options.add_to(request.options.get_or_insert_default(), false);
                 if let DeploymentSource::Chart(chart) = &mut described.source {
                     chart.helm.clone_from(&offline.helm);
-                    chart.kubeconfig.clone_from(&offline.kubeconfig);
                 }
             },
         );

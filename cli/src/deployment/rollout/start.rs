@@ -5,6 +5,7 @@ use switchyard_planner::convert::on_clusters;
 use switchyard_proto::v1::{
     self, FailedClusters, RolloutState, StageState, start_rollout_request::Part,
 };
+use switchyard_service::digest::{self, Digest};
 
 use super::follow::RolloutFollower;
 use crate::{
@@ -23,7 +24,6 @@ use crate::{
         origin::Origin,
         session::{Mode, Session},
     },
-    digest::{self, Digest},
     error::{Error, Exit, Result, violations},
     input::{deployment_source::DeploymentSource, home::IN_CLUSTER},
     interrupt::interruptible,
@@ -159,7 +159,7 @@ impl Staged {
         mode: Mode,
     ) -> Result<Exit> {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
-        let hold = session.hold_of_flag(&origin)?;
+        let hold = session.hold_of_flag();
         let (started, plan) = self.start(session, origin, &mode).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
         let mut follower =

@@ -9,7 +9,7 @@ use std::{
 };
 
 use serde::Deserialize;
-use switchyard_executor::embedded::read_as_helm;
+use switchyard_service::helm::read_yaml;
 use tokio::process::Command;
 
 use super::helm::Helm;
@@ -35,7 +35,7 @@ fn declared(chart: &Path) -> Vec<Dependency> {
     ["Chart.yaml", "requirements.yaml"]
         .into_iter()
         .filter_map(|name| {
-            read_as_helm::<ChartDependencies>(&fs::read_to_string(chart.join(name)).ok()?)
+            read_yaml::<ChartDependencies>(&fs::read_to_string(chart.join(name)).ok()?)
         })
         .flat_map(|file| file.dependencies)
         .collect()

@@ -13,6 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use serde_json::json;
 use switchyard_proto::{presentable, without_userinfo};
+use switchyard_service::digest::{self, Digest};
 use tempfile::TempDir;
 use tokio::{process::Command, sync::OnceCell};
 
@@ -21,14 +22,11 @@ use super::{
     helm::Helm,
     options::{ChartOptions, Password},
 };
-use crate::{
-    digest::{self, Digest},
-    input::{
-        download::{self, Login, TlsOptions},
-        error::{PASSWORD, ReadError},
-        files,
-        program::Pipes,
-    },
+use crate::input::{
+    download::{self, Login, TlsOptions},
+    error::{PASSWORD, ReadError},
+    files,
+    program::Pipes,
 };
 
 /// The name that the repository of `--repo` has for helm.

@@ -8,20 +8,19 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use switchyard_executor::embedded;
+use switchyard_service::helm::{Major, Version, message};
 use tokio::{
     process::Command,
     sync::{OnceCell, Semaphore},
 };
 
-use super::{helm_version::RememberedVersion, words};
+use super::helm_version::RememberedVersion;
 use crate::input::{
     error::ReadError,
-    home::IN_CLUSTER,
     program::{self, Pipes, ProgramFailure},
 };
 
-/// Variables with which helm would use another cluster or identity than the run, or print values.
+/// Variables with which helm would use another cluster or identity, or print values.
 const OVERRIDES: [&str; 9] = [
     "HELM_DEBUG",
     "HELM_KUBEAPISERVER",
@@ -45,17 +44,16 @@ static VERSIONS: Mutex<BTreeMap<PathBuf, Arc<OnceCell<String>>>> = Mutex::new(BT
 
 pub(crate) struct Helm {
     program: PathBuf,
-    kubeconfig: Option<PathBuf>,
     version: Arc<OnceCell<String>>,
 }
 
 impl Helm {
     /// `program` is the value of `--helm`.
-    pub(crate) fn new(program: Option<&Path>, kubeconfig: Option<PathBuf>) -> Self {
+    pub(crate) fn new(program: Option<&Path>) -> Self {
         let program = program.unwrap_or(Path::new("helm")).to_owned();
         let mut versions = VERSIONS.lock();
         let version = versions.entry(program.clone()).or_default().clone();
-        Self { program, kubeconfig, version }
+        Self { program, version }
     }
 
     pub(super) fn command(&self) -> Command {
@@ -66,26 +64,11 @@ impl Helm {
         helm
     }
 
-    /// Returns a command that uses a context of the kubeconfig, if it uses a cluster.
-    pub(super) fn command_for(&self, context: Option<&str>) -> Command {
-        let mut helm = self.command();
-        helm.envs(self.kubeconfig.iter().map(|paths| ("KUBECONFIG", paths)));
-
-        // Without a kubeconfig, helm finds the cluster of its pod as well.
-        let has_contexts =
-            self.kubeconfig.iter().flat_map(std::env::split_paths).any(|path| path.exists());
-        if let Some(context) = context
-            && (has_contexts || context != IN_CLUSTER)
-        {
-            helm.env("HELM_KUBECONTEXT", context);
-        }
-        helm
-    }
-
-    /// Reports whether helm has version 3. Fails if helm is too old.
-    pub(super) async fn is_three(&self) -> Result<bool, ReadError> {
-        embedded::is_helm_three(self.version().await?)
-            .ok_or_else(|| ReadError::OldHelm(self.program.clone()))
+    /// Returns helm's version. Fails if helm is too old.
+    pub(super) async fn supported_version(&self) -> Result<Version, ReadError> {
+        let text = self.version().await?.to_owned();
+        let major = Major::of(&text).map_err(|_| ReadError::OldHelm(self.program.clone()))?;
+        Ok(Version { text, major })
     }
 
     pub(super) async fn version(&self) -> Result<&str, ReadError> {
@@ -130,7 +113,7 @@ impl Helm {
             ProgramFailure::Missing => ReadError::NoHelm { program: self.named_program() },
             ProgramFailure::Said(said) => ReadError::Program {
                 what: format!("helm cannot {purpose}"),
-                said: switchyard_proto::with_presentable_urls(words::cause(&said)),
+                said: switchyard_proto::with_presentable_urls(message::cause(&said)),
             },
         })
     }

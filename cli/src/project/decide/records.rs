@@ -86,35 +86,6 @@ impl Records {
             .is_some_and(|deployment| deployment.state() == DeploymentState::Deployed)
     }
 
-    /// Returns what listing this one deployment would return. Returns `None` if these records are
-    /// not enough to tell.
-    pub(crate) fn listed(
-        &self,
-        place: NamespacedName<'_>,
-        clusters: &[String],
-    ) -> Option<Vec<ListDeploymentsResponse>> {
-        let mut listed = Vec::new();
-        for cluster in clusters {
-            if self.unread.contains_key(cluster) || self.limited.contains_key(cluster) {
-                return None;
-            }
-
-            let id = derived::id(place.name, "");
-            for copy in self.on(cluster).iter().filter(|deployment| deployment.design_id == id) {
-                // An earlier run of this copy may have had the same default namespace.
-                if copy.default_namespace != place.namespace {
-                    return None;
-                }
-                listed.push(ListDeploymentsResponse {
-                    cluster: cluster.clone(),
-                    deployment: Some(copy.clone()),
-                    ..Default::default()
-                });
-            }
-        }
-        Some(listed)
-    }
-
     pub(super) fn on(&self, cluster: &str) -> &[v1::Deployment] {
         self.by_cluster.get(cluster).map_or(&[], Vec::as_slice)
     }

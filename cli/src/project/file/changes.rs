@@ -5,11 +5,9 @@
 
 use switchyard_planner::document::{self, At, Entry, Map, Node, Value};
 use switchyard_proto::v1::{FleetInput, Problem, fleet_input};
+use switchyard_service::digest::{self, Digest};
 
-use crate::{
-    digest::{self, Digest},
-    input::source_map::SourceMap,
-};
+use crate::input::source_map::SourceMap;
 
 #[derive(Clone, Default)]
 pub(crate) struct DeploymentOverrides {

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, path::Path};
 
+use switchyard_planner::chart::values::Argument;
 use switchyard_planner::{
     document::{At, Entry, Format, Map, Node, Value, to_json},
     encoding,
@@ -21,7 +22,6 @@ use super::{
     variables::{ClusterVariables, Variables},
 };
 use crate::input::{
-    chart::values::Argument,
     deployment_source::{ClusterGroup, DeploymentSource},
     error::ReadError,
     kustomize,

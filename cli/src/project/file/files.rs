@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use switchyard_planner::chart::values::Argument;
 use switchyard_planner::document::{At, Format, Node, form::ONE_DOCUMENT};
 use switchyard_proto::v1::{File, Problem};
 
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{
     input::{
-        chart::{Indexes, values::Argument},
+        chart::{Indexes, values},
         deployment_source::read_manifests,
         download::TlsOptions,
         error::ReadError,
@@ -245,7 +246,7 @@ impl<'a> ProjectFiles<'a> {
         named_at: At,
     ) -> Result<Rc<DecryptedInput<Argument>>, ReadError> {
         if !self.values.contains_key(path) {
-            let read = Argument::read(path, &TlsOptions::default(), &mut self.sops).await;
+            let read = values::read_file(path, &TlsOptions::default(), &mut self.sops).await;
             let content = read.map_err(|error| self.at_its_name(error, Some(named_at)))?;
             let secret_values = self.sops.take_secret_values();
             self.values.insert(path.to_owned(), Rc::new(DecryptedInput { content, secret_values }));

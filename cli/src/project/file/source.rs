@@ -5,16 +5,15 @@ use std::path::{Path, PathBuf};
 use switchyard_planner::document::{At, Map};
 use switchyard_proto::presentable;
 
+use switchyard_planner::chart::values::Values;
+
 use super::{
     Declared, ProjectFiles,
     options::is_on,
     reader::{ProjectReader, field},
 };
 use crate::input::{
-    chart::{
-        options::{ChartOptions, Password},
-        values::Values,
-    },
+    chart::options::{ChartOptions, Password},
     deployment_source::{ChartSource, DeploymentSource},
     download::TlsOptions,
 };

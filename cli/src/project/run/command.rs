@@ -47,7 +47,6 @@ impl ProjectCommand<'_> {
             input: &flags.input,
             planner: self.planner,
             helm: flags.executor.helm.as_deref(),
-            kubeconfig: flags.executor.kubeconfig.as_deref(),
         }
     }
 

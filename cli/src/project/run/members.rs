@@ -2,10 +2,11 @@
 
 use std::time::SystemTime;
 
+use switchyard_service::digest;
+
 use super::{command::ProjectCommand, task::DeploymentTask};
 use crate::{
     deployment::subcommand::Subcommand,
-    digest,
     project::decide::{
         former,
         machine::Rules,

@@ -5,15 +5,13 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use serde::Deserialize;
 use serde_json::Value;
+use switchyard_planner::chart::Api;
 use switchyard_proto::{
     references,
     v1::{self, PlanStep, plan_step::Route},
 };
 
-use crate::{
-    client::plan::Plan, input::chart::output::Api, project::decide::declarations::ClusterObject,
-    view::names::Label,
-};
+use crate::{client::plan::Plan, project::decide::declarations::ClusterObject, view::names::Label};
 
 const CRD: &str = "CustomResourceDefinition";
 
@@ -181,11 +179,8 @@ impl Provided {
         let mut apis = BTreeSet::new();
         for Crd { spec, .. } in self.crds_on(cluster) {
             apis.extend(spec.versions.iter().filter(|version| version.served).map(|version| Api {
-                group: spec.group.clone(),
-                version: version.name.clone(),
+                api_version: format!("{}/{}", spec.group, version.name),
                 kind: spec.names.kind.clone(),
-                plural: spec.names.plural.clone(),
-                is_namespaced: spec.scope == "Namespaced",
             }));
         }
         apis

@@ -9,6 +9,7 @@ use std::{
 use futures::{StreamExt as _, stream};
 use itertools::Itertools as _;
 use switchyard_proto::hooks;
+use switchyard_service::digest::Digest;
 
 use super::{
     prepare::{AT_ONCE, Assumed, Online, Preparer, RenderTarget},
@@ -17,7 +18,6 @@ use super::{
 use crate::{
     args::{self, Offline},
     client::{connect::Planner, plan::Plan},
-    digest::Digest,
     input::{deployment_source::DeploymentSource, listener::NoListener, sops::WithoutKey},
     output::Screen,
     project::{
@@ -31,9 +31,8 @@ pub(super) struct OtherDeployments<'a> {
     pub(super) flags: &'a args::ProjectArgs,
     pub(super) input: &'a args::Input,
     pub(super) planner: &'a Planner,
-    /// The values of `--helm` and `--kubeconfig`.
+    /// The value of `--helm`.
     pub(super) helm: Option<&'a Path>,
-    pub(super) kubeconfig: Option<&'a Path>,
 }
 
 /// How far a deployment is read.
@@ -99,7 +98,6 @@ impl OtherDeployments<'_> {
                     request.strict = false;
                     if let DeploymentSource::Chart(chart) = &mut described.source {
                         chart.helm = self.helm.map(Path::to_owned);
-                        chart.kubeconfig = self.kubeconfig.map(Path::to_owned);
                     }
                 },
             );

@@ -4,11 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures::{StreamExt as _, stream};
-use switchyard_planner::document::At;
+use switchyard_planner::{
+    chart::{Api, Questions},
+    document::At,
+};
 use switchyard_proto::{
     derived,
-    v1::{Existing, Operation, Problem, UnplannedCluster},
+    v1::{Existing, Problem, UnplannedCluster},
 };
+use switchyard_service::helm::message::is_failure_of_a_template;
 use tokio::sync::SetOnce;
 
 use super::{
@@ -21,14 +25,9 @@ use crate::{
         connect::{Executor, Planner},
         plan::Plan,
     },
-    deployment::{
-        Calls, Inputs, origin::Origin, refuse_releases, rollout::start::Staged, session::Recording,
-    },
+    deployment::{Calls, Inputs, origin::Origin, rollout::start::Staged, session::Recording},
     error::{Error, Exit, Result},
-    input::{
-        chart::{Questions, is_failure_of_a_template, output::Api},
-        deployment_source::DeploymentSource,
-    },
+    input::deployment_source::DeploymentSource,
     output::{Screen, problems::show_problems},
     project::{
         decide::{order::all_needs, records::Records},
@@ -96,8 +95,6 @@ pub(crate) struct Preparations<'a> {
 #[derive(Default)]
 pub(super) struct Assumed {
     provided_apis: HashMap<String, BTreeSet<Api>>,
-    /// Whether the records of [`Online`] still hold.
-    has_current_records: bool,
     /// The clusters that a rollout has to do without.
     pub(super) unplanned: Vec<UnplannedCluster>,
     /// The clusters to plan for, if these are not all of the task's.
@@ -198,7 +195,7 @@ impl<'a> Preparer<'a> {
     ) -> Result<Preparation<'a>> {
         let questions = questions(&task.inputs).await?;
 
-        let mut assumed = Assumed { has_current_records: true, ..Assumed::default() };
+        let mut assumed = Assumed::default();
         let mut has_new_need = false;
         for (need, provided) in needs {
             for cluster in task.clusters.iter().filter(|cluster| need.clusters.contains(cluster)) {
@@ -248,11 +245,7 @@ impl<'a> Preparer<'a> {
         let mut staged = None;
         if let RenderTarget::Clusters(online) = self.target {
             staged = self.stages(&mut inputs, assumed.unplanned, online)?;
-            find_by_name(task, &mut inputs, online).await?;
-            if let DeploymentSource::Chart(chart) = &mut inputs.source {
-                let listed = online.records.listed(task.place(), &inputs.request.clusters);
-                chart.records = if assumed.has_current_records { listed } else { None };
-            }
+            find_by_name(task, &mut inputs, online.records);
         }
 
         if let DeploymentSource::Chart(chart) = &mut inputs.source {
@@ -408,48 +401,22 @@ pub(super) fn unread(records: &Records) -> Vec<UnplannedCluster> {
 
 async fn questions(inputs: &Inputs) -> Result<Questions> {
     let DeploymentSource::Chart(chart) = &inputs.source else { return Ok(Questions::default()) };
-    Ok(chart
-        .fetch()
-        .await?
-        .questions(inputs.groups.iter().flat_map(|group| &group.overrides))
-        .await)
+    Ok(chart.fetch().await?.questions(inputs.groups.iter().flat_map(|group| &group.overrides)))
 }
 
-/// Points a request without files at the recorded deployment, and refuses to undeploy a release of
-/// Helm.
-async fn find_by_name(
-    task: &DeploymentTask,
-    inputs: &mut Inputs,
-    Online { executor, records, .. }: Online<'_>,
-) -> Result<()> {
+/// Points a request without files at the recorded deployment.
+fn find_by_name(task: &DeploymentTask, inputs: &mut Inputs, records: &Records) {
     if !matches!(inputs.source, DeploymentSource::Name) {
-        return Ok(());
+        return;
     }
 
-    let request = &mut inputs.request;
-    let recorded = task
-        .clusters
-        .iter()
-        .filter_map(|cluster| Some((cluster, records.find(task.place(), cluster)?)));
-    if let Some((_, design)) =
-        recorded.clone().find(|(_, deployment)| deployment.design_id != derived::id(&task.name, ""))
+    let mut recorded =
+        task.clusters.iter().filter_map(|cluster| records.find(task.place(), cluster));
+    if let Some(design) =
+        recorded.find(|deployment| deployment.design_id != derived::id(&task.name, ""))
     {
-        request.name.clone_from(&design.design_id);
+        inputs.request.name.clone_from(&design.design_id);
     }
-
-    // A server looks for the release itself.
-    if request.operation() != Operation::Undeploy || executor.is_server() {
-        return Ok(());
-    }
-    let with_chart = recorded.filter(|(_, deployment)| {
-        deployment.revisions.iter().any(|revision| !revision.chart.is_empty())
-    });
-    refuse_releases(
-        executor,
-        request,
-        &with_chart.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>(),
-    )
-    .await
 }
 
 /// Returns the problems of the environment's patches and images that hit nothing in any deployment.

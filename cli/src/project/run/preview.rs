@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use futures::{StreamExt as _, stream};
+use switchyard_planner::convert::group_sources;
 use switchyard_proto::v1::{
     Change, Failure, KeptObject, LeftOver, Outcome, Standing, TargetResult, execute_response::Event,
 };
@@ -18,12 +19,7 @@ use super::{
     search::{found, found_in},
 };
 use crate::{
-    client::{
-        hold::Hold,
-        plan::Plan,
-        plan_sources::{by_cluster, grouped},
-        run::Method,
-    },
+    client::{hold::Hold, plan::Plan, plan_sources::by_cluster, run::Method},
     deployment::session::Mode,
     error::{Error, Exit, Result},
     interrupt::interruptible,
@@ -130,7 +126,7 @@ impl<'a> Previewer<'a> {
         }
 
         if sources != before {
-            plan.sources = grouped(sources);
+            plan.sources = group_sources(sources);
         }
 
         // Whether its left-overs are deleted is known only once all deployments have a preview.

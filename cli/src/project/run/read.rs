@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use switchyard_planner::chart::FromHelm;
 use switchyard_proto::v1::PlanRequest;
 
 use super::{command::ProjectCommand, task::DeploymentTask};
@@ -9,10 +10,7 @@ use crate::{
     args,
     deployment::subcommand::Subcommand,
     error::{Error, Result},
-    input::{
-        deployment_source::{DeploymentSource, FromHelm},
-        error::ReadError,
-    },
+    input::{deployment_source::DeploymentSource, error::ReadError},
     project::{
         decide::order::{all_needs, reversed},
         file::{Declared, Described, ProjectFiles, SelectedDeployment},
@@ -138,9 +136,7 @@ impl ProjectCommand<'_> {
 
         if let DeploymentSource::Chart(chart) = &mut described.source {
             chart.helm.clone_from(&flags.executor.helm);
-            chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
             chart.from_helm = if apply.from_helm { FromHelm::IfPresent } else { FromHelm::No };
-            chart.asks = self.subcommand.asks();
             chart.gives_version = self.subcommand.deploys() && options.app_version.is_empty();
         }
     }

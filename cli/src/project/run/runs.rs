@@ -31,7 +31,7 @@ pub(super) async fn execute(
         || (plan.deletes() && seen.deletions().next().is_some());
     let hold = match preview {
         None => Hold::Nothing,
-        Some(_) if was_repeated && !origin.takes_over() => Hold::to(&seen),
+        Some(_) if was_repeated => Hold::to(&seen),
         Some(_) => Hold::to_tokens(&seen),
     };
     if was_repeated && preview.is_some() {

@@ -119,6 +119,8 @@ class ErrorReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_REASON_PLANNER_UNUSABLE: _ClassVar[ErrorReason]
     ERROR_REASON_REQUEST_TOO_NEW: _ClassVar[ErrorReason]
     ERROR_REASON_REQUEST_SUPERSEDED: _ClassVar[ErrorReason]
+    ERROR_REASON_CHARTS_UNAVAILABLE: _ClassVar[ErrorReason]
+    ERROR_REASON_CHART_FACTS_MISSING: _ClassVar[ErrorReason]
 
 class ProblemCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -151,6 +153,7 @@ class ProblemCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PROBLEM_CODE_PATCH_INVALID: _ClassVar[ProblemCode]
     PROBLEM_CODE_VALUE_MASKED: _ClassVar[ProblemCode]
     PROBLEM_CODE_VALUE_ENCRYPTED: _ClassVar[ProblemCode]
+    PROBLEM_CODE_CHART_INVALID: _ClassVar[ProblemCode]
 
 class WarningCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -284,6 +287,8 @@ ERROR_REASON_PLANNER_UNAVAILABLE: ErrorReason
 ERROR_REASON_PLANNER_UNUSABLE: ErrorReason
 ERROR_REASON_REQUEST_TOO_NEW: ErrorReason
 ERROR_REASON_REQUEST_SUPERSEDED: ErrorReason
+ERROR_REASON_CHARTS_UNAVAILABLE: ErrorReason
+ERROR_REASON_CHART_FACTS_MISSING: ErrorReason
 PROBLEM_CODE_UNSPECIFIED: ProblemCode
 PROBLEM_CODE_SYNTAX: ProblemCode
 PROBLEM_CODE_DUPLICATE_KEY: ProblemCode
@@ -313,6 +318,7 @@ PROBLEM_CODE_FLEET_INVALID: ProblemCode
 PROBLEM_CODE_PATCH_INVALID: ProblemCode
 PROBLEM_CODE_VALUE_MASKED: ProblemCode
 PROBLEM_CODE_VALUE_ENCRYPTED: ProblemCode
+PROBLEM_CODE_CHART_INVALID: ProblemCode
 WARNING_CODE_UNSPECIFIED: WarningCode
 WARNING_CODE_NAME_CHOSEN: WarningCode
 WARNING_CODE_NAME_NOT_VALID: WarningCode

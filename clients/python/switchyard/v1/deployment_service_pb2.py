@@ -23,10 +23,12 @@ _sym_db = _symbol_database.Default()
 
 
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
+from switchyard.v1 import chart_pb2 as switchyard_dot_v1_dot_chart__pb2
 from switchyard.v1 import executor_service_pb2 as switchyard_dot_v1_dot_executor__service__pb2
+from switchyard.v1 import plan_pb2 as switchyard_dot_v1_dot_plan__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&switchyard/v1/deployment_service.proto\x12\rswitchyard.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a$switchyard/v1/executor_service.proto\"\xd5\x01\n\x10\x44\x65ploymentFilter\x12\x10\n\x08\x63lusters\x18\x01 \x03(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\x08instance\x18\x03 \x01(\tH\x00\x88\x01\x01\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12;\n\x06labels\x18\x05 \x03(\x0b\x32+.switchyard.v1.DeploymentFilter.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0b\n\t_instance\"w\n\x16ListDeploymentsRequest\x12/\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x1f.switchyard.v1.DeploymentFilter\x12,\n\x06\x61\x63\x63\x65ss\x18\x02 \x03(\x0b\x32\x1c.switchyard.v1.ClusterAccess\"\x8c\x01\n\x17ListDeploymentsResponse\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12-\n\ndeployment\x18\x02 \x01(\x0b\x32\x19.switchyard.v1.Deployment\x12\r\n\x05\x65rror\x18\x03 \x01(\t\x12\x0f\n\x07warning\x18\x04 \x01(\t\x12\x11\n\tforbidden\x18\x05 \x01(\x08\"q\n\x10GetStatusRequest\x12/\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x1f.switchyard.v1.DeploymentFilter\x12,\n\x06\x61\x63\x63\x65ss\x18\x02 \x03(\x0b\x32\x1c.switchyard.v1.ClusterAccess\"\xa2\x01\n\x12GetRevisionRequest\x12/\n\x08revision\x18\x01 \x01(\x0b\x32\x1d.switchyard.v1.StoredRevision\x12\x14\n\x0cshow_secrets\x18\x02 \x01(\x08\x12\x17\n\x0fwithout_objects\x18\x03 \x01(\x08\x12,\n\x06\x61\x63\x63\x65ss\x18\x04 \x01(\x0b\x32\x1c.switchyard.v1.ClusterAccess\"R\n\x11GetClusterRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12,\n\x06\x61\x63\x63\x65ss\x18\x02 \x01(\x0b\x32\x1c.switchyard.v1.ClusterAccess\"i\n\x12GetClusterResponse\x12+\n\x07\x63luster\x18\x01 \x01(\x0b\x32\x1a.switchyard.v1.ClusterInfo\x12\x14\n\x0c\x61pi_versions\x18\x02 \x03(\t\x12\x10\n\x08warnings\x18\x03 \x03(\t\"W\n\x13GetRevisionResponse\x12)\n\x06source\x18\x01 \x01(\x0b\x32\x19.switchyard.v1.PlanSource\x12\x15\n\x08manifest\x18\x02 \x01(\tB\x03\x80\x01\x01\"\xe3\x01\n\x11GetStatusResponse\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12-\n\ndeployment\x18\x02 \x01(\x0b\x32\x19.switchyard.v1.Deployment\x12\r\n\x05\x65rror\x18\x03 \x01(\t\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12%\n\x06health\x18\x05 \x01(\x0e\x32\x15.switchyard.v1.Health\x12,\n\x07objects\x18\x06 \x03(\x0b\x32\x1b.switchyard.v1.ObjectStatus\x12\x18\n\x10objects_left_out\x18\x07 \x01(\r\"\x99\x04\n\nDeployment\x12\x11\n\tdesign_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x10\n\x08instance\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x19\n\x11\x64\x65\x66\x61ult_namespace\x18\x05 \x01(\t\x12\x0f\n\x07version\x18\x06 \x01(\t\x12\x35\n\x06labels\x18\x07 \x03(\x0b\x32%.switchyard.v1.Deployment.LabelsEntry\x12\x0e\n\x06\x63\x61ller\x18\x08 \x01(\t\x12(\n\x04time\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0e\n\x06run_id\x18\n \x01(\t\x12-\n\x05state\x18\x0b \x01(\x0e\x32\x1e.switchyard.v1.DeploymentState\x12\x13\n\x0bin_progress\x18\x0c \x01(\x08\x12\x0f\n\x07partial\x18\r \x01(\x08\x12\x10\n\x08revision\x18\x0e \x01(\r\x12*\n\trevisions\x18\x0f \x03(\x0b\x32\x17.switchyard.v1.Revision\x12\x1a\n\x12last_good_revision\x18\x10 \x01(\r\x12\x12\n\ninstalling\x18\x11 \x01(\x08\x12\x0e\n\x06images\x18\x12 \x03(\t\x12\x16\n\x0eonly_data_left\x18\x13 \x01(\x08\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x96\x02\n\x08Revision\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12-\n\x05state\x18\x04 \x01(\x0e\x32\x1e.switchyard.v1.DeploymentState\x12(\n\x04time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0e\n\x06\x63\x61ller\x18\x06 \x01(\t\x12\x0e\n\x06run_id\x18\x07 \x01(\t\x12\x13\n\x0bis_rollback\x18\x08 \x01(\x08\x12\x11\n\tnamespace\x18\t \x01(\t\x12\x12\n\nunverified\x18\n \x01(\x08\x12\r\n\x05\x63hart\x18\x0b \x01(\t\x12\x15\n\rsource_digest\x18\x0c \x01(\t\"\x9e\x02\n\x0cObjectStatus\x12(\n\x06object\x18\x01 \x01(\x0b\x32\x18.switchyard.v1.ObjectRef\x12%\n\x06health\x18\x02 \x01(\x0e\x32\x15.switchyard.v1.Health\x12+\n\treadiness\x18\x03 \x01(\x0e\x32\x18.switchyard.v1.Readiness\x12\x0f\n\x07missing\x18\x04 \x01(\x08\x12\x11\n\tleft_over\x18\x05 \x01(\x08\x12\r\n\x05\x63\x61use\x18\x06 \x01(\t\x12\x30\n\nchanged_by\x18\x07 \x03(\x0b\x32\x1c.switchyard.v1.ForeignChange\x12+\n\rcontainer_log\x18\x08 \x01(\x0b\x32\x14.switchyard.v1.Cause\"b\n\rForeignChange\x12(\n\x05owner\x18\x01 \x01(\x0b\x32\x19.switchyard.v1.FieldOwner\x12\x0e\n\x06\x66ields\x18\x02 \x03(\t\x12\x17\n\x0f\x66ields_left_out\x18\x03 \x01(\r*^\n\x06Health\x12\x16\n\x12HEALTH_UNSPECIFIED\x10\x00\x12\x12\n\x0eHEALTH_HEALTHY\x10\x01\x12\x14\n\x10HEALTH_UNHEALTHY\x10\x02\x12\x12\n\x0eHEALTH_UNKNOWN\x10\x03\x32\xf4\x02\n\x11\x44\x65ploymentService\x12\x62\n\x0fListDeployments\x12%.switchyard.v1.ListDeploymentsRequest\x1a&.switchyard.v1.ListDeploymentsResponse0\x01\x12P\n\tGetStatus\x12\x1f.switchyard.v1.GetStatusRequest\x1a .switchyard.v1.GetStatusResponse0\x01\x12V\n\x0bGetRevision\x12!.switchyard.v1.GetRevisionRequest\x1a\".switchyard.v1.GetRevisionResponse0\x01\x12Q\n\nGetCluster\x12 .switchyard.v1.GetClusterRequest\x1a!.switchyard.v1.GetClusterResponseBq\n\x11\x64\x65v.switchyard.v1P\x01Z)switchyard.dev/switchyard/v1;switchyardv1\xaa\x02\rSwitchyard.V1\xca\x02\rSwitchyard\\V1\xea\x02\x0eSwitchyard::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&switchyard/v1/deployment_service.proto\x12\rswitchyard.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19switchyard/v1/chart.proto\x1a$switchyard/v1/executor_service.proto\x1a\x18switchyard/v1/plan.proto\"\xd5\x01\n\x10\x44\x65ploymentFilter\x12\x10\n\x08\x63lusters\x18\x01 \x03(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\x08instance\x18\x03 \x01(\tH\x00\x88\x01\x01\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12;\n\x06labels\x18\x05 \x03(\x0b\x32+.switchyard.v1.DeploymentFilter.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0b\n\t_instance\"w\n\x16ListDeploymentsRequest\x12/\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x1f.switchyard.v1.DeploymentFilter\x12,\n\x06\x61\x63\x63\x65ss\x18\x02 \x03(\x0b\x32\x1c.switchyard.v1.ClusterAccess\"\x8c\x01\n\x17ListDeploymentsResponse\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12-\n\ndeployment\x18\x02 \x01(\x0b\x32\x19.switchyard.v1.Deployment\x12\r\n\x05\x65rror\x18\x03 \x01(\t\x12\x0f\n\x07warning\x18\x04 \x01(\t\x12\x11\n\tforbidden\x18\x05 \x01(\x08\"q\n\x10GetStatusRequest\x12/\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x1f.switchyard.v1.DeploymentFilter\x12,\n\x06\x61\x63\x63\x65ss\x18\x02 \x03(\x0b\x32\x1c.switchyard.v1.ClusterAccess\"\xa2\x01\n\x12GetRevisionRequest\x12/\n\x08revision\x18\x01 \x01(\x0b\x32\x1d.switchyard.v1.StoredRevision\x12\x14\n\x0cshow_secrets\x18\x02 \x01(\x08\x12\x17\n\x0fwithout_objects\x18\x03 \x01(\x08\x12,\n\x06\x61\x63\x63\x65ss\x18\x04 \x01(\x0b\x32\x1c.switchyard.v1.ClusterAccess\"R\n\x11GetClusterRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12,\n\x06\x61\x63\x63\x65ss\x18\x02 \x01(\x0b\x32\x1c.switchyard.v1.ClusterAccess\"i\n\x12GetClusterResponse\x12+\n\x07\x63luster\x18\x01 \x01(\x0b\x32\x1a.switchyard.v1.ClusterInfo\x12\x14\n\x0c\x61pi_versions\x18\x02 \x03(\t\x12\x10\n\x08warnings\x18\x03 \x03(\t\"\x93\x02\n\x14GetChartFactsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12,\n\x06\x61\x63\x63\x65ss\x18\x02 \x01(\x0b\x32\x1c.switchyard.v1.ClusterAccess\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x10\n\x08instance\x18\x04 \x01(\t\x12\x11\n\tnamespace\x18\x05 \x01(\t\x12+\n\toperation\x18\x06 \x01(\x0e\x32\x18.switchyard.v1.Operation\x12\x11\n\tfrom_helm\x18\x07 \x01(\x08\x12\x1c\n\x14without_capabilities\x18\x08 \x01(\x08\x12+\n\x07lookups\x18\t \x03(\x0b\x32\x1a.switchyard.v1.ChartLookup\"A\n\x15GetChartFactsResponse\x12(\n\x05\x66\x61\x63ts\x18\x01 \x01(\x0b\x32\x19.switchyard.v1.ChartFacts\"W\n\x13GetRevisionResponse\x12)\n\x06source\x18\x01 \x01(\x0b\x32\x19.switchyard.v1.PlanSource\x12\x15\n\x08manifest\x18\x02 \x01(\tB\x03\x80\x01\x01\"\x8e\x02\n\x11GetStatusResponse\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12-\n\ndeployment\x18\x02 \x01(\x0b\x32\x19.switchyard.v1.Deployment\x12\r\n\x05\x65rror\x18\x03 \x01(\t\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12%\n\x06health\x18\x05 \x01(\x0e\x32\x15.switchyard.v1.Health\x12,\n\x07objects\x18\x06 \x03(\x0b\x32\x1b.switchyard.v1.ObjectStatus\x12\x18\n\x10objects_left_out\x18\x07 \x01(\r\x12)\n\taddresses\x18\x08 \x03(\x0b\x32\x16.switchyard.v1.Address\"t\n\x07\x41\x64\x64ress\x12(\n\x06object\x18\x01 \x01(\x0b\x32\x18.switchyard.v1.ObjectRef\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\r\x12\x0b\n\x03url\x18\x04 \x01(\t\x12\x16\n\x0eload_balancers\x18\x05 \x03(\t\"\x99\x04\n\nDeployment\x12\x11\n\tdesign_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x10\n\x08instance\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x19\n\x11\x64\x65\x66\x61ult_namespace\x18\x05 \x01(\t\x12\x0f\n\x07version\x18\x06 \x01(\t\x12\x35\n\x06labels\x18\x07 \x03(\x0b\x32%.switchyard.v1.Deployment.LabelsEntry\x12\x0e\n\x06\x63\x61ller\x18\x08 \x01(\t\x12(\n\x04time\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0e\n\x06run_id\x18\n \x01(\t\x12-\n\x05state\x18\x0b \x01(\x0e\x32\x1e.switchyard.v1.DeploymentState\x12\x13\n\x0bin_progress\x18\x0c \x01(\x08\x12\x0f\n\x07partial\x18\r \x01(\x08\x12\x10\n\x08revision\x18\x0e \x01(\r\x12*\n\trevisions\x18\x0f \x03(\x0b\x32\x17.switchyard.v1.Revision\x12\x1a\n\x12last_good_revision\x18\x10 \x01(\r\x12\x12\n\ninstalling\x18\x11 \x01(\x08\x12\x0e\n\x06images\x18\x12 \x03(\t\x12\x16\n\x0eonly_data_left\x18\x13 \x01(\x08\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x96\x02\n\x08Revision\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12-\n\x05state\x18\x04 \x01(\x0e\x32\x1e.switchyard.v1.DeploymentState\x12(\n\x04time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0e\n\x06\x63\x61ller\x18\x06 \x01(\t\x12\x0e\n\x06run_id\x18\x07 \x01(\t\x12\x13\n\x0bis_rollback\x18\x08 \x01(\x08\x12\x11\n\tnamespace\x18\t \x01(\t\x12\x12\n\nunverified\x18\n \x01(\x08\x12\r\n\x05\x63hart\x18\x0b \x01(\t\x12\x15\n\rsource_digest\x18\x0c \x01(\t\"\x9e\x02\n\x0cObjectStatus\x12(\n\x06object\x18\x01 \x01(\x0b\x32\x18.switchyard.v1.ObjectRef\x12%\n\x06health\x18\x02 \x01(\x0e\x32\x15.switchyard.v1.Health\x12+\n\treadiness\x18\x03 \x01(\x0e\x32\x18.switchyard.v1.Readiness\x12\x0f\n\x07missing\x18\x04 \x01(\x08\x12\x11\n\tleft_over\x18\x05 \x01(\x08\x12\r\n\x05\x63\x61use\x18\x06 \x01(\t\x12\x30\n\nchanged_by\x18\x07 \x03(\x0b\x32\x1c.switchyard.v1.ForeignChange\x12+\n\rcontainer_log\x18\x08 \x01(\x0b\x32\x14.switchyard.v1.Cause\"b\n\rForeignChange\x12(\n\x05owner\x18\x01 \x01(\x0b\x32\x19.switchyard.v1.FieldOwner\x12\x0e\n\x06\x66ields\x18\x02 \x03(\t\x12\x17\n\x0f\x66ields_left_out\x18\x03 \x01(\r*^\n\x06Health\x12\x16\n\x12HEALTH_UNSPECIFIED\x10\x00\x12\x12\n\x0eHEALTH_HEALTHY\x10\x01\x12\x14\n\x10HEALTH_UNHEALTHY\x10\x02\x12\x12\n\x0eHEALTH_UNKNOWN\x10\x03\x32\xd0\x03\n\x11\x44\x65ploymentService\x12\x62\n\x0fListDeployments\x12%.switchyard.v1.ListDeploymentsRequest\x1a&.switchyard.v1.ListDeploymentsResponse0\x01\x12P\n\tGetStatus\x12\x1f.switchyard.v1.GetStatusRequest\x1a .switchyard.v1.GetStatusResponse0\x01\x12V\n\x0bGetRevision\x12!.switchyard.v1.GetRevisionRequest\x1a\".switchyard.v1.GetRevisionResponse0\x01\x12Q\n\nGetCluster\x12 .switchyard.v1.GetClusterRequest\x1a!.switchyard.v1.GetClusterResponse\x12Z\n\rGetChartFacts\x12#.switchyard.v1.GetChartFactsRequest\x1a$.switchyard.v1.GetChartFactsResponseBq\n\x11\x64\x65v.switchyard.v1P\x01Z)switchyard.dev/switchyard/v1;switchyardv1\xaa\x02\rSwitchyard.V1\xca\x02\rSwitchyard\\V1\xea\x02\x0eSwitchyard::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,38 +42,44 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETREVISIONRESPONSE'].fields_by_name['manifest']._serialized_options = b'\200\001\001'
   _globals['_DEPLOYMENT_LABELSENTRY']._loaded_options = None
   _globals['_DEPLOYMENT_LABELSENTRY']._serialized_options = b'8\001'
-  _globals['_HEALTH']._serialized_start=2608
-  _globals['_HEALTH']._serialized_end=2702
-  _globals['_DEPLOYMENTFILTER']._serialized_start=129
-  _globals['_DEPLOYMENTFILTER']._serialized_end=342
-  _globals['_DEPLOYMENTFILTER_LABELSENTRY']._serialized_start=284
-  _globals['_DEPLOYMENTFILTER_LABELSENTRY']._serialized_end=329
-  _globals['_LISTDEPLOYMENTSREQUEST']._serialized_start=344
-  _globals['_LISTDEPLOYMENTSREQUEST']._serialized_end=463
-  _globals['_LISTDEPLOYMENTSRESPONSE']._serialized_start=466
-  _globals['_LISTDEPLOYMENTSRESPONSE']._serialized_end=606
-  _globals['_GETSTATUSREQUEST']._serialized_start=608
-  _globals['_GETSTATUSREQUEST']._serialized_end=721
-  _globals['_GETREVISIONREQUEST']._serialized_start=724
-  _globals['_GETREVISIONREQUEST']._serialized_end=886
-  _globals['_GETCLUSTERREQUEST']._serialized_start=888
-  _globals['_GETCLUSTERREQUEST']._serialized_end=970
-  _globals['_GETCLUSTERRESPONSE']._serialized_start=972
-  _globals['_GETCLUSTERRESPONSE']._serialized_end=1077
-  _globals['_GETREVISIONRESPONSE']._serialized_start=1079
-  _globals['_GETREVISIONRESPONSE']._serialized_end=1166
-  _globals['_GETSTATUSRESPONSE']._serialized_start=1169
-  _globals['_GETSTATUSRESPONSE']._serialized_end=1396
-  _globals['_DEPLOYMENT']._serialized_start=1399
-  _globals['_DEPLOYMENT']._serialized_end=1936
-  _globals['_DEPLOYMENT_LABELSENTRY']._serialized_start=284
-  _globals['_DEPLOYMENT_LABELSENTRY']._serialized_end=329
-  _globals['_REVISION']._serialized_start=1939
-  _globals['_REVISION']._serialized_end=2217
-  _globals['_OBJECTSTATUS']._serialized_start=2220
-  _globals['_OBJECTSTATUS']._serialized_end=2506
-  _globals['_FOREIGNCHANGE']._serialized_start=2508
-  _globals['_FOREIGNCHANGE']._serialized_end=2606
-  _globals['_DEPLOYMENTSERVICE']._serialized_start=2705
-  _globals['_DEPLOYMENTSERVICE']._serialized_end=3077
+  _globals['_HEALTH']._serialized_start=3167
+  _globals['_HEALTH']._serialized_end=3261
+  _globals['_DEPLOYMENTFILTER']._serialized_start=182
+  _globals['_DEPLOYMENTFILTER']._serialized_end=395
+  _globals['_DEPLOYMENTFILTER_LABELSENTRY']._serialized_start=337
+  _globals['_DEPLOYMENTFILTER_LABELSENTRY']._serialized_end=382
+  _globals['_LISTDEPLOYMENTSREQUEST']._serialized_start=397
+  _globals['_LISTDEPLOYMENTSREQUEST']._serialized_end=516
+  _globals['_LISTDEPLOYMENTSRESPONSE']._serialized_start=519
+  _globals['_LISTDEPLOYMENTSRESPONSE']._serialized_end=659
+  _globals['_GETSTATUSREQUEST']._serialized_start=661
+  _globals['_GETSTATUSREQUEST']._serialized_end=774
+  _globals['_GETREVISIONREQUEST']._serialized_start=777
+  _globals['_GETREVISIONREQUEST']._serialized_end=939
+  _globals['_GETCLUSTERREQUEST']._serialized_start=941
+  _globals['_GETCLUSTERREQUEST']._serialized_end=1023
+  _globals['_GETCLUSTERRESPONSE']._serialized_start=1025
+  _globals['_GETCLUSTERRESPONSE']._serialized_end=1130
+  _globals['_GETCHARTFACTSREQUEST']._serialized_start=1133
+  _globals['_GETCHARTFACTSREQUEST']._serialized_end=1408
+  _globals['_GETCHARTFACTSRESPONSE']._serialized_start=1410
+  _globals['_GETCHARTFACTSRESPONSE']._serialized_end=1475
+  _globals['_GETREVISIONRESPONSE']._serialized_start=1477
+  _globals['_GETREVISIONRESPONSE']._serialized_end=1564
+  _globals['_GETSTATUSRESPONSE']._serialized_start=1567
+  _globals['_GETSTATUSRESPONSE']._serialized_end=1837
+  _globals['_ADDRESS']._serialized_start=1839
+  _globals['_ADDRESS']._serialized_end=1955
+  _globals['_DEPLOYMENT']._serialized_start=1958
+  _globals['_DEPLOYMENT']._serialized_end=2495
+  _globals['_DEPLOYMENT_LABELSENTRY']._serialized_start=337
+  _globals['_DEPLOYMENT_LABELSENTRY']._serialized_end=382
+  _globals['_REVISION']._serialized_start=2498
+  _globals['_REVISION']._serialized_end=2776
+  _globals['_OBJECTSTATUS']._serialized_start=2779
+  _globals['_OBJECTSTATUS']._serialized_end=3065
+  _globals['_FOREIGNCHANGE']._serialized_start=3067
+  _globals['_FOREIGNCHANGE']._serialized_end=3165
+  _globals['_DEPLOYMENTSERVICE']._serialized_start=3264
+  _globals['_DEPLOYMENTSERVICE']._serialized_end=3728
 # @@protoc_insertion_point(module_scope)

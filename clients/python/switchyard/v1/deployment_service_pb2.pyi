@@ -1,7 +1,9 @@
 import datetime
 
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from switchyard.v1 import chart_pb2 as _chart_pb2
 from switchyard.v1 import executor_service_pb2 as _executor_service_pb2
+from switchyard.v1 import plan_pb2 as _plan_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -103,6 +105,34 @@ class GetClusterResponse(_message.Message):
     warnings: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, cluster: _Optional[_Union[_executor_service_pb2.ClusterInfo, _Mapping]] = ..., api_versions: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class GetChartFactsRequest(_message.Message):
+    __slots__ = ("cluster", "access", "name", "instance", "namespace", "operation", "from_helm", "without_capabilities", "lookups")
+    CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    ACCESS_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    INSTANCE_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    OPERATION_FIELD_NUMBER: _ClassVar[int]
+    FROM_HELM_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
+    LOOKUPS_FIELD_NUMBER: _ClassVar[int]
+    cluster: str
+    access: _executor_service_pb2.ClusterAccess
+    name: str
+    instance: str
+    namespace: str
+    operation: _plan_pb2.Operation
+    from_helm: bool
+    without_capabilities: bool
+    lookups: _containers.RepeatedCompositeFieldContainer[_chart_pb2.ChartLookup]
+    def __init__(self, cluster: _Optional[str] = ..., access: _Optional[_Union[_executor_service_pb2.ClusterAccess, _Mapping]] = ..., name: _Optional[str] = ..., instance: _Optional[str] = ..., namespace: _Optional[str] = ..., operation: _Optional[_Union[_plan_pb2.Operation, str]] = ..., from_helm: _Optional[bool] = ..., without_capabilities: _Optional[bool] = ..., lookups: _Optional[_Iterable[_Union[_chart_pb2.ChartLookup, _Mapping]]] = ...) -> None: ...
+
+class GetChartFactsResponse(_message.Message):
+    __slots__ = ("facts",)
+    FACTS_FIELD_NUMBER: _ClassVar[int]
+    facts: _chart_pb2.ChartFacts
+    def __init__(self, facts: _Optional[_Union[_chart_pb2.ChartFacts, _Mapping]] = ...) -> None: ...
+
 class GetRevisionResponse(_message.Message):
     __slots__ = ("source", "manifest")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
@@ -112,7 +142,7 @@ class GetRevisionResponse(_message.Message):
     def __init__(self, source: _Optional[_Union[_executor_service_pb2.PlanSource, _Mapping]] = ..., manifest: _Optional[str] = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ("cluster", "deployment", "error", "warnings", "health", "objects", "objects_left_out")
+    __slots__ = ("cluster", "deployment", "error", "warnings", "health", "objects", "objects_left_out", "addresses")
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     DEPLOYMENT_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +150,7 @@ class GetStatusResponse(_message.Message):
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     OBJECTS_FIELD_NUMBER: _ClassVar[int]
     OBJECTS_LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     deployment: Deployment
     error: str
@@ -127,7 +158,22 @@ class GetStatusResponse(_message.Message):
     health: Health
     objects: _containers.RepeatedCompositeFieldContainer[ObjectStatus]
     objects_left_out: int
-    def __init__(self, cluster: _Optional[str] = ..., deployment: _Optional[_Union[Deployment, _Mapping]] = ..., error: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., health: _Optional[_Union[Health, str]] = ..., objects: _Optional[_Iterable[_Union[ObjectStatus, _Mapping]]] = ..., objects_left_out: _Optional[int] = ...) -> None: ...
+    addresses: _containers.RepeatedCompositeFieldContainer[Address]
+    def __init__(self, cluster: _Optional[str] = ..., deployment: _Optional[_Union[Deployment, _Mapping]] = ..., error: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., health: _Optional[_Union[Health, str]] = ..., objects: _Optional[_Iterable[_Union[ObjectStatus, _Mapping]]] = ..., objects_left_out: _Optional[int] = ..., addresses: _Optional[_Iterable[_Union[Address, _Mapping]]] = ...) -> None: ...
+
+class Address(_message.Message):
+    __slots__ = ("object", "host", "port", "url", "load_balancers")
+    OBJECT_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    URL_FIELD_NUMBER: _ClassVar[int]
+    LOAD_BALANCERS_FIELD_NUMBER: _ClassVar[int]
+    object: _executor_service_pb2.ObjectRef
+    host: str
+    port: int
+    url: str
+    load_balancers: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, object: _Optional[_Union[_executor_service_pb2.ObjectRef, _Mapping]] = ..., host: _Optional[str] = ..., port: _Optional[int] = ..., url: _Optional[str] = ..., load_balancers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Deployment(_message.Message):
     __slots__ = ("design_id", "name", "instance", "namespace", "default_namespace", "version", "labels", "caller", "time", "run_id", "state", "in_progress", "partial", "revision", "revisions", "last_good_revision", "installing", "images", "only_data_left")

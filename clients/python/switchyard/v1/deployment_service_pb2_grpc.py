@@ -58,6 +58,11 @@ class DeploymentServiceStub:
                 request_serializer=switchyard_dot_v1_dot_deployment__service__pb2.GetClusterRequest.SerializeToString,
                 response_deserializer=switchyard_dot_v1_dot_deployment__service__pb2.GetClusterResponse.FromString,
                 _registered_method=True)
+        self.GetChartFacts = channel.unary_unary(
+                '/switchyard.v1.DeploymentService/GetChartFacts',
+                request_serializer=switchyard_dot_v1_dot_deployment__service__pb2.GetChartFactsRequest.SerializeToString,
+                response_deserializer=switchyard_dot_v1_dot_deployment__service__pb2.GetChartFactsResponse.FromString,
+                _registered_method=True)
 
 
 class DeploymentServiceServicer:
@@ -109,6 +114,18 @@ class DeploymentServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetChartFacts(self, request, context):
+        """GetChartFacts returns the facts about a cluster that the planner needs to render a chart for it. With `--auth-cluster`, only a
+        caller with `deploy` on the cluster gets the last values, a Helm release and the results of lookups.
+
+        Errors:
+        - INVALID_ARGUMENT `REQUEST_INVALID`.
+        - FAILED_PRECONDITION `CLUSTER_UNUSABLE` if the cluster cannot be read, or a Helm release is in the way.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_DeploymentServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -131,6 +148,11 @@ def add_DeploymentServiceServicer_to_server(servicer, server):
                     servicer.GetCluster,
                     request_deserializer=switchyard_dot_v1_dot_deployment__service__pb2.GetClusterRequest.FromString,
                     response_serializer=switchyard_dot_v1_dot_deployment__service__pb2.GetClusterResponse.SerializeToString,
+            ),
+            'GetChartFacts': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetChartFacts,
+                    request_deserializer=switchyard_dot_v1_dot_deployment__service__pb2.GetChartFactsRequest.FromString,
+                    response_serializer=switchyard_dot_v1_dot_deployment__service__pb2.GetChartFactsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -245,6 +267,33 @@ class DeploymentService:
             '/switchyard.v1.DeploymentService/GetCluster',
             switchyard_dot_v1_dot_deployment__service__pb2.GetClusterRequest.SerializeToString,
             switchyard_dot_v1_dot_deployment__service__pb2.GetClusterResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetChartFacts(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/switchyard.v1.DeploymentService/GetChartFacts',
+            switchyard_dot_v1_dot_deployment__service__pb2.GetChartFactsRequest.SerializeToString,
+            switchyard_dot_v1_dot_deployment__service__pb2.GetChartFactsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -2,6 +2,7 @@ import datetime
 
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from switchyard.v1 import chart_pb2 as _chart_pb2
 from switchyard.v1 import plan_pb2 as _plan_pb2
 from switchyard.v1 import planner_service_pb2 as _planner_service_pb2
 from google.protobuf.internal import containers as _containers
@@ -285,7 +286,7 @@ class FollowUpRevert(_message.Message):
     def __init__(self, reason: _Optional[str] = ...) -> None: ...
 
 class PlanSource(_message.Message):
-    __slots__ = ("clusters", "chart", "secret_values", "is_install", "replaces", "provided_crds", "provided_namespaces", "has_needs", "provided_webhooks")
+    __slots__ = ("clusters", "chart", "secret_values", "is_install", "replaces", "provided_crds", "provided_namespaces", "has_needs", "provided_webhooks", "request_digest", "last_run_id")
     CLUSTERS_FIELD_NUMBER: _ClassVar[int]
     CHART_FIELD_NUMBER: _ClassVar[int]
     SECRET_VALUES_FIELD_NUMBER: _ClassVar[int]
@@ -295,6 +296,8 @@ class PlanSource(_message.Message):
     PROVIDED_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     HAS_NEEDS_FIELD_NUMBER: _ClassVar[int]
     PROVIDED_WEBHOOKS_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    LAST_RUN_ID_FIELD_NUMBER: _ClassVar[int]
     clusters: _containers.RepeatedScalarFieldContainer[str]
     chart: RenderedChart
     secret_values: _containers.RepeatedScalarFieldContainer[str]
@@ -304,7 +307,9 @@ class PlanSource(_message.Message):
     provided_namespaces: _containers.RepeatedScalarFieldContainer[str]
     has_needs: bool
     provided_webhooks: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, clusters: _Optional[_Iterable[str]] = ..., chart: _Optional[_Union[RenderedChart, _Mapping]] = ..., secret_values: _Optional[_Iterable[str]] = ..., is_install: _Optional[bool] = ..., replaces: _Optional[_Union[HelmRelease, _Mapping]] = ..., provided_crds: _Optional[_Iterable[_Union[ProvidedCrd, _Mapping]]] = ..., provided_namespaces: _Optional[_Iterable[str]] = ..., has_needs: _Optional[bool] = ..., provided_webhooks: _Optional[_Iterable[str]] = ...) -> None: ...
+    request_digest: bytes
+    last_run_id: str
+    def __init__(self, clusters: _Optional[_Iterable[str]] = ..., chart: _Optional[_Union[RenderedChart, _Mapping]] = ..., secret_values: _Optional[_Iterable[str]] = ..., is_install: _Optional[bool] = ..., replaces: _Optional[_Union[HelmRelease, _Mapping]] = ..., provided_crds: _Optional[_Iterable[_Union[ProvidedCrd, _Mapping]]] = ..., provided_namespaces: _Optional[_Iterable[str]] = ..., has_needs: _Optional[bool] = ..., provided_webhooks: _Optional[_Iterable[str]] = ..., request_digest: _Optional[bytes] = ..., last_run_id: _Optional[str] = ...) -> None: ...
 
 class ProvidedCrd(_message.Message):
     __slots__ = ("group", "kind", "manifest", "deployment")
@@ -319,7 +324,7 @@ class ProvidedCrd(_message.Message):
     def __init__(self, group: _Optional[str] = ..., kind: _Optional[str] = ..., manifest: _Optional[str] = ..., deployment: _Optional[str] = ...) -> None: ...
 
 class RenderedChart(_message.Message):
-    __slots__ = ("name", "version", "values", "notes", "revision", "omitted_values", "input_digest", "output_digest", "fingerprint", "rendering", "integer_keys", "has_own_values")
+    __slots__ = ("name", "version", "values", "notes", "revision", "omitted_values", "input_digest", "output_digest", "fingerprint", "rendering", "integer_keys", "has_own_values", "lookups")
     NAME_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
@@ -332,6 +337,7 @@ class RenderedChart(_message.Message):
     RENDERING_FIELD_NUMBER: _ClassVar[int]
     INTEGER_KEYS_FIELD_NUMBER: _ClassVar[int]
     HAS_OWN_VALUES_FIELD_NUMBER: _ClassVar[int]
+    LOOKUPS_FIELD_NUMBER: _ClassVar[int]
     name: str
     version: str
     values: str
@@ -344,17 +350,22 @@ class RenderedChart(_message.Message):
     rendering: bytes
     integer_keys: _containers.RepeatedScalarFieldContainer[str]
     has_own_values: bool
-    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., values: _Optional[str] = ..., notes: _Optional[str] = ..., revision: _Optional[int] = ..., omitted_values: _Optional[str] = ..., input_digest: _Optional[bytes] = ..., output_digest: _Optional[bytes] = ..., fingerprint: _Optional[bytes] = ..., rendering: _Optional[bytes] = ..., integer_keys: _Optional[_Iterable[str]] = ..., has_own_values: _Optional[bool] = ...) -> None: ...
+    lookups: _containers.RepeatedCompositeFieldContainer[_chart_pb2.ChartLookup]
+    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., values: _Optional[str] = ..., notes: _Optional[str] = ..., revision: _Optional[int] = ..., omitted_values: _Optional[str] = ..., input_digest: _Optional[bytes] = ..., output_digest: _Optional[bytes] = ..., fingerprint: _Optional[bytes] = ..., rendering: _Optional[bytes] = ..., integer_keys: _Optional[_Iterable[str]] = ..., has_own_values: _Optional[bool] = ..., lookups: _Optional[_Iterable[_Union[_chart_pb2.ChartLookup, _Mapping]]] = ...) -> None: ...
 
 class HelmRelease(_message.Message):
-    __slots__ = ("plan", "chart", "time")
+    __slots__ = ("plan", "chart", "time", "objects", "last_number")
     PLAN_FIELD_NUMBER: _ClassVar[int]
     CHART_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
+    OBJECTS_FIELD_NUMBER: _ClassVar[int]
+    LAST_NUMBER_FIELD_NUMBER: _ClassVar[int]
     plan: _containers.RepeatedCompositeFieldContainer[_plan_pb2.EncodedPart]
     chart: RenderedChart
     time: _timestamp_pb2.Timestamp
-    def __init__(self, plan: _Optional[_Iterable[_Union[_plan_pb2.EncodedPart, _Mapping]]] = ..., chart: _Optional[_Union[RenderedChart, _Mapping]] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    objects: _containers.RepeatedCompositeFieldContainer[_plan_pb2.ObjectIdentity]
+    last_number: int
+    def __init__(self, plan: _Optional[_Iterable[_Union[_plan_pb2.EncodedPart, _Mapping]]] = ..., chart: _Optional[_Union[RenderedChart, _Mapping]] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., objects: _Optional[_Iterable[_Union[_plan_pb2.ObjectIdentity, _Mapping]]] = ..., last_number: _Optional[int] = ...) -> None: ...
 
 class StoredPlan(_message.Message):
     __slots__ = ("run_id", "dry_run", "force_conflicts", "recreate_immutable", "take_over_managers", "prune", "wait", "on_failure", "on_disconnect", "prune_at_most", "keep_crds_in_use", "hooks", "is_rollback", "report_diff", "revision", "history_max", "step_timeout", "logs", "revisions", "is_repair", "delete_data", "delete_data_of", "without_waiting", "deployment")

@@ -73,6 +73,7 @@ class PlanPartKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PLAN_PART_KIND_HEADER: _ClassVar[PlanPartKind]
     PLAN_PART_KIND_STEP: _ClassVar[PlanPartKind]
     PLAN_PART_KIND_TRAILER: _ClassVar[PlanPartKind]
+    PLAN_PART_KIND_SOURCE: _ClassVar[PlanPartKind]
 LOGS_UNSPECIFIED: Logs
 LOGS_AS_ANNOTATED: Logs
 LOGS_FOLLOW: Logs
@@ -110,9 +111,10 @@ PLAN_PART_KIND_UNSPECIFIED: PlanPartKind
 PLAN_PART_KIND_HEADER: PlanPartKind
 PLAN_PART_KIND_STEP: PlanPartKind
 PLAN_PART_KIND_TRAILER: PlanPartKind
+PLAN_PART_KIND_SOURCE: PlanPartKind
 
 class PlanHeader(_message.Message):
-    __slots__ = ("plan_id", "operation", "dry_run", "design", "clusters", "include_dependencies", "options", "step_count", "set_aside", "warnings", "traceparent", "partial", "instance", "clusters_differ", "versions", "has_stages")
+    __slots__ = ("plan_id", "operation", "dry_run", "design", "clusters", "include_dependencies", "options", "step_count", "set_aside", "warnings", "traceparent", "partial", "instance", "clusters_differ", "versions", "has_stages", "lacks_chart_facts")
     PLAN_ID_FIELD_NUMBER: _ClassVar[int]
     OPERATION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
@@ -129,6 +131,7 @@ class PlanHeader(_message.Message):
     CLUSTERS_DIFFER_FIELD_NUMBER: _ClassVar[int]
     VERSIONS_FIELD_NUMBER: _ClassVar[int]
     HAS_STAGES_FIELD_NUMBER: _ClassVar[int]
+    LACKS_CHART_FACTS_FIELD_NUMBER: _ClassVar[int]
     plan_id: str
     operation: Operation
     dry_run: bool
@@ -145,7 +148,8 @@ class PlanHeader(_message.Message):
     clusters_differ: bool
     versions: _containers.RepeatedCompositeFieldContainer[ClusterVersion]
     has_stages: bool
-    def __init__(self, plan_id: _Optional[str] = ..., operation: _Optional[_Union[Operation, str]] = ..., dry_run: _Optional[bool] = ..., design: _Optional[_Union[DesignRef, _Mapping]] = ..., clusters: _Optional[_Iterable[str]] = ..., include_dependencies: _Optional[bool] = ..., options: _Optional[_Union[RunOptions, _Mapping]] = ..., step_count: _Optional[int] = ..., set_aside: _Optional[_Iterable[_Union[SetAside, _Mapping]]] = ..., warnings: _Optional[_Iterable[_Union[Warning, _Mapping]]] = ..., traceparent: _Optional[str] = ..., partial: _Optional[bool] = ..., instance: _Optional[str] = ..., clusters_differ: _Optional[bool] = ..., versions: _Optional[_Iterable[_Union[ClusterVersion, _Mapping]]] = ..., has_stages: _Optional[bool] = ...) -> None: ...
+    lacks_chart_facts: bool
+    def __init__(self, plan_id: _Optional[str] = ..., operation: _Optional[_Union[Operation, str]] = ..., dry_run: _Optional[bool] = ..., design: _Optional[_Union[DesignRef, _Mapping]] = ..., clusters: _Optional[_Iterable[str]] = ..., include_dependencies: _Optional[bool] = ..., options: _Optional[_Union[RunOptions, _Mapping]] = ..., step_count: _Optional[int] = ..., set_aside: _Optional[_Iterable[_Union[SetAside, _Mapping]]] = ..., warnings: _Optional[_Iterable[_Union[Warning, _Mapping]]] = ..., traceparent: _Optional[str] = ..., partial: _Optional[bool] = ..., instance: _Optional[str] = ..., clusters_differ: _Optional[bool] = ..., versions: _Optional[_Iterable[_Union[ClusterVersion, _Mapping]]] = ..., has_stages: _Optional[bool] = ..., lacks_chart_facts: _Optional[bool] = ...) -> None: ...
 
 class ClusterVersion(_message.Message):
     __slots__ = ("clusters", "design", "app_version")

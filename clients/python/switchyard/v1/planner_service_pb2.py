@@ -24,11 +24,12 @@ _sym_db = _symbol_database.Default()
 
 from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 from google.protobuf import struct_pb2 as google_dot_protobuf_dot_struct__pb2
+from switchyard.v1 import chart_pb2 as switchyard_dot_v1_dot_chart__pb2
 from switchyard.v1 import fleet_pb2 as switchyard_dot_v1_dot_fleet__pb2
 from switchyard.v1 import plan_pb2 as switchyard_dot_v1_dot_plan__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#switchyard/v1/planner_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x19switchyard/v1/fleet.proto\x1a\x18switchyard/v1/plan.proto\"\xc9\x05\n\x0bPlanRequest\x12%\n\x06\x64\x65sign\x18\x01 \x01(\x0b\x32\x15.switchyard.v1.Design\x12+\n\toperation\x18\x02 \x01(\x0e\x32\x18.switchyard.v1.Operation\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\x12\x10\n\x08\x63lusters\x18\x04 \x03(\t\x12\x1c\n\x14include_dependencies\x18\x05 \x01(\x08\x12)\n\x08registry\x18\x06 \x01(\x0b\x32\x17.switchyard.v1.Registry\x12*\n\x07options\x18\x07 \x01(\x0b\x32\x19.switchyard.v1.RunOptions\x12\x0f\n\x07\x65ncoded\x18\x08 \x01(\x08\x12\x19\n\x11problems_as_parts\x18\t \x01(\x08\x12\x0c\n\x04only\x18\n \x03(\t\x12\x0e\n\x06\x65xcept\x18\x0b \x03(\t\x12\x19\n\x11with_dependencies\x18\x0c \x01(\x08\x12\x17\n\x0fwith_dependents\x18\r \x01(\x08\x12,\n\nplacements\x18\x0e \x03(\x0b\x32\x18.switchyard.v1.Placement\x12\x10\n\x08instance\x18\x0f \x01(\t\x12\x0c\n\x04name\x18\x10 \x01(\t\x12\x0e\n\x06strict\x18\x11 \x01(\x08\x12\x15\n\rcheck_schemas\x18\x12 \x01(\x08\x12(\n\x05\x66leet\x18\x13 \x01(\x0b\x32\x19.switchyard.v1.FleetInput\x12\x10\n\x08one_plan\x18\x14 \x01(\x08\x12$\n\x07patches\x18\x15 \x03(\x0b\x32\x13.switchyard.v1.File\x12$\n\x06images\x18\x16 \x03(\x0b\x32\x14.switchyard.v1.Image\x12\x1d\n\x15refuse_unknown_fields\x18\x17 \x01(\x08\x12\x19\n\x11refuse_ciphertext\x18\x18 \x01(\x08\x12\x19\n\x11without_revisions\x18\x19 \x01(\x08\"\x7f\n\nFleetInput\x12#\n\x04\x66ile\x18\x01 \x01(\x0b\x32\x13.switchyard.v1.FileH\x00\x12*\n\nstructured\x18\x02 \x01(\x0b\x32\x14.switchyard.v1.FleetH\x00\x12\x16\n\x0evalues_applied\x18\x03 \x01(\x08\x42\x08\n\x06source\"1\n\tPlacement\x12\x12\n\ncomponents\x18\x01 \x03(\t\x12\x10\n\x08\x63lusters\x18\x02 \x03(\t\"\xba\x02\n\x0cPlanResponse\x12+\n\x06header\x18\x01 \x01(\x0b\x32\x19.switchyard.v1.PlanHeaderH\x00\x12\'\n\x04step\x18\x02 \x01(\x0b\x32\x17.switchyard.v1.PlanStepH\x00\x12-\n\x07trailer\x18\x03 \x01(\x0b\x32\x1a.switchyard.v1.PlanTrailerH\x00\x12-\n\x07\x65ncoded\x18\x06 \x01(\x0b\x32\x1a.switchyard.v1.EncodedPartH\x00\x12)\n\x07problem\x18\x08 \x01(\x0b\x32\x16.switchyard.v1.ProblemH\x00\x12)\n\x08strategy\x18\n \x01(\x0b\x32\x17.switchyard.v1.Strategy\x12\x18\n\x10\x61ll_fields_known\x18\x64 \x01(\x08\x42\x06\n\x04part\"\xeb\x01\n\x07Problem\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x14\n\x0c\x63omponent_id\x18\x02 \x01(\t\x12\x11\n\tcomponent\x18\x03 \x01(\t\x12\r\n\x05\x66ield\x18\x04 \x01(\t\x12#\n\x02\x61t\x18\x05 \x03(\x0b\x32\x17.switchyard.v1.Position\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x0c\n\x04hint\x18\x07 \x01(\t\x12\r\n\x05\x66iles\x18\x08 \x03(\t\x12\x14\n\x0chits_nothing\x18\t \x01(\x08\x12\x31\n\rnamed_options\x18\n \x03(\x0b\x32\x1a.switchyard.v1.NamedOption\"&\n$PlannerServiceGetCapabilitiesRequest\"\xb1\x01\n%PlannerServiceGetCapabilitiesResponse\x12\x0f\n\x07version\x18\x01 \x01(\t\x12\x10\n\x08\x66\x65\x61tures\x18\x02 \x03(\t\x12\x19\n\x11max_message_bytes\x18\x03 \x01(\x04\x12\x14\n\x0cmax_clusters\x18\x04 \x01(\r\x12\x34\n\x11max_planning_time\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\"\xb7\x01\n\x06\x44\x65sign\x12\x12\n\x08\x64ocument\x18\x01 \x01(\tH\x00\x12-\n\nstructured\x18\x02 \x01(\x0b\x32\x17.google.protobuf.StructH\x00\x12%\n\x05\x66iles\x18\x03 \x01(\x0b\x32\x14.switchyard.v1.FilesH\x00\x12\x39\n\x10\x66iles_by_cluster\x18\x04 \x01(\x0b\x32\x1d.switchyard.v1.FilesByClusterH\x00\x42\x08\n\x06source\":\n\x0e\x46ilesByCluster\x12(\n\x06groups\x18\x01 \x03(\x0b\x32\x18.switchyard.v1.FileGroup\"A\n\tFileGroup\x12\x10\n\x08\x63lusters\x18\x01 \x03(\t\x12\"\n\x05\x66iles\x18\x02 \x03(\x0b\x32\x13.switchyard.v1.File\"+\n\x05\x46iles\x12\"\n\x05\x66iles\x18\x01 \x03(\x0b\x32\x13.switchyard.v1.File\"r\n\x04\x46ile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x07\x63ontent\x18\x02 \x01(\x0c\x42\x03\x80\x01\x01\x12\x0c\n\x04keep\x18\x03 \x01(\x08\x12\x10\n\x08rendered\x18\x04 \x01(\x08\x12\x14\n\x0chelm_release\x18\x05 \x01(\x08\x12\x10\n\x08\x64\x65ployed\x18\x06 \x01(\x08\"|\n\x08Registry\x12.\n\x0bregistrants\x18\x01 \x03(\x0b\x32\x19.switchyard.v1.Registrant\x12$\n\x06models\x18\x02 \x03(\x0b\x32\x14.switchyard.v1.Model\x12\x1a\n\x12\x64\x65\x66\x61ult_registrant\x18\x03 \x01(\t\"\x8e\x01\n\nRegistrant\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12$\n\x04port\x18\x04 \x01(\x0b\x32\x16.google.protobuf.Value\x12\x30\n\x08protocol\x18\x05 \x01(\x0e\x32\x1e.switchyard.v1.AdapterProtocol\"v\n\x05Model\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x12\n\nregistrant\x18\x03 \x01(\t\x12#\n\x05\x63hart\x18\x04 \x01(\x0b\x32\x14.switchyard.v1.Chart\x12\x15\n\ris_annotation\x18\x05 \x01(\x08\x32\xd1\x01\n\x0ePlannerService\x12\x41\n\x04Plan\x12\x1a.switchyard.v1.PlanRequest\x1a\x1b.switchyard.v1.PlanResponse0\x01\x12|\n\x0fGetCapabilities\x12\x33.switchyard.v1.PlannerServiceGetCapabilitiesRequest\x1a\x34.switchyard.v1.PlannerServiceGetCapabilitiesResponseBq\n\x11\x64\x65v.switchyard.v1P\x01Z)switchyard.dev/switchyard/v1;switchyardv1\xaa\x02\rSwitchyard.V1\xca\x02\rSwitchyard\\V1\xea\x02\x0eSwitchyard::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#switchyard/v1/planner_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x19switchyard/v1/chart.proto\x1a\x19switchyard/v1/fleet.proto\x1a\x18switchyard/v1/plan.proto\"\x97\x06\n\x0bPlanRequest\x12%\n\x06\x64\x65sign\x18\x01 \x01(\x0b\x32\x15.switchyard.v1.Design\x12+\n\toperation\x18\x02 \x01(\x0e\x32\x18.switchyard.v1.Operation\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\x12\x10\n\x08\x63lusters\x18\x04 \x03(\t\x12\x1c\n\x14include_dependencies\x18\x05 \x01(\x08\x12)\n\x08registry\x18\x06 \x01(\x0b\x32\x17.switchyard.v1.Registry\x12*\n\x07options\x18\x07 \x01(\x0b\x32\x19.switchyard.v1.RunOptions\x12\x0f\n\x07\x65ncoded\x18\x08 \x01(\x08\x12\x19\n\x11problems_as_parts\x18\t \x01(\x08\x12\x0c\n\x04only\x18\n \x03(\t\x12\x0e\n\x06\x65xcept\x18\x0b \x03(\t\x12\x19\n\x11with_dependencies\x18\x0c \x01(\x08\x12\x17\n\x0fwith_dependents\x18\r \x01(\x08\x12,\n\nplacements\x18\x0e \x03(\x0b\x32\x18.switchyard.v1.Placement\x12\x10\n\x08instance\x18\x0f \x01(\t\x12\x0c\n\x04name\x18\x10 \x01(\t\x12\x0e\n\x06strict\x18\x11 \x01(\x08\x12\x15\n\rcheck_schemas\x18\x12 \x01(\x08\x12(\n\x05\x66leet\x18\x13 \x01(\x0b\x32\x19.switchyard.v1.FleetInput\x12\x10\n\x08one_plan\x18\x14 \x01(\x08\x12$\n\x07patches\x18\x15 \x03(\x0b\x32\x13.switchyard.v1.File\x12$\n\x06images\x18\x16 \x03(\x0b\x32\x14.switchyard.v1.Image\x12\x1d\n\x15refuse_unknown_fields\x18\x17 \x01(\x08\x12\x19\n\x11refuse_ciphertext\x18\x18 \x01(\x08\x12\x19\n\x11without_revisions\x18\x19 \x01(\x08\x12.\n\x0b\x63hart_facts\x18\x1a \x03(\x0b\x32\x19.switchyard.v1.ChartFacts\x12\x1c\n\x14\x61ssume_lookups_empty\x18\x1b \x01(\x08\"\x7f\n\nFleetInput\x12#\n\x04\x66ile\x18\x01 \x01(\x0b\x32\x13.switchyard.v1.FileH\x00\x12*\n\nstructured\x18\x02 \x01(\x0b\x32\x14.switchyard.v1.FleetH\x00\x12\x16\n\x0evalues_applied\x18\x03 \x01(\x08\x42\x08\n\x06source\"1\n\tPlacement\x12\x12\n\ncomponents\x18\x01 \x03(\t\x12\x10\n\x08\x63lusters\x18\x02 \x03(\t\"\xec\x02\n\x0cPlanResponse\x12+\n\x06header\x18\x01 \x01(\x0b\x32\x19.switchyard.v1.PlanHeaderH\x00\x12\'\n\x04step\x18\x02 \x01(\x0b\x32\x17.switchyard.v1.PlanStepH\x00\x12-\n\x07trailer\x18\x03 \x01(\x0b\x32\x1a.switchyard.v1.PlanTrailerH\x00\x12-\n\x07\x65ncoded\x18\x06 \x01(\x0b\x32\x1a.switchyard.v1.EncodedPartH\x00\x12)\n\x07problem\x18\x08 \x01(\x0b\x32\x16.switchyard.v1.ProblemH\x00\x12)\n\x08strategy\x18\n \x01(\x0b\x32\x17.switchyard.v1.Strategy\x12\x30\n\x0copen_lookups\x18\x65 \x01(\x0b\x32\x1a.switchyard.v1.OpenLookups\x12\x18\n\x10\x61ll_fields_known\x18\x64 \x01(\x08\x42\x06\n\x04part\"\xeb\x01\n\x07Problem\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x14\n\x0c\x63omponent_id\x18\x02 \x01(\t\x12\x11\n\tcomponent\x18\x03 \x01(\t\x12\r\n\x05\x66ield\x18\x04 \x01(\t\x12#\n\x02\x61t\x18\x05 \x03(\x0b\x32\x17.switchyard.v1.Position\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x0c\n\x04hint\x18\x07 \x01(\t\x12\r\n\x05\x66iles\x18\x08 \x03(\t\x12\x14\n\x0chits_nothing\x18\t \x01(\x08\x12\x31\n\rnamed_options\x18\n \x03(\x0b\x32\x1a.switchyard.v1.NamedOption\"&\n$PlannerServiceGetCapabilitiesRequest\"\xb1\x01\n%PlannerServiceGetCapabilitiesResponse\x12\x0f\n\x07version\x18\x01 \x01(\t\x12\x10\n\x08\x66\x65\x61tures\x18\x02 \x03(\t\x12\x19\n\x11max_message_bytes\x18\x03 \x01(\x04\x12\x14\n\x0cmax_clusters\x18\x04 \x01(\r\x12\x34\n\x11max_planning_time\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\"\xe3\x01\n\x06\x44\x65sign\x12\x12\n\x08\x64ocument\x18\x01 \x01(\tH\x00\x12-\n\nstructured\x18\x02 \x01(\x0b\x32\x17.google.protobuf.StructH\x00\x12%\n\x05\x66iles\x18\x03 \x01(\x0b\x32\x14.switchyard.v1.FilesH\x00\x12\x39\n\x10\x66iles_by_cluster\x18\x04 \x01(\x0b\x32\x1d.switchyard.v1.FilesByClusterH\x00\x12*\n\x05\x63hart\x18\x05 \x01(\x0b\x32\x19.switchyard.v1.ChartInputH\x00\x42\x08\n\x06source\":\n\x0e\x46ilesByCluster\x12(\n\x06groups\x18\x01 \x03(\x0b\x32\x18.switchyard.v1.FileGroup\"A\n\tFileGroup\x12\x10\n\x08\x63lusters\x18\x01 \x03(\t\x12\"\n\x05\x66iles\x18\x02 \x03(\x0b\x32\x13.switchyard.v1.File\"+\n\x05\x46iles\x12\"\n\x05\x66iles\x18\x01 \x03(\x0b\x32\x13.switchyard.v1.File\"r\n\x04\x46ile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x07\x63ontent\x18\x02 \x01(\x0c\x42\x03\x80\x01\x01\x12\x0c\n\x04keep\x18\x03 \x01(\x08\x12\x10\n\x08rendered\x18\x04 \x01(\x08\x12\x14\n\x0chelm_release\x18\x05 \x01(\x08\x12\x10\n\x08\x64\x65ployed\x18\x06 \x01(\x08\"|\n\x08Registry\x12.\n\x0bregistrants\x18\x01 \x03(\x0b\x32\x19.switchyard.v1.Registrant\x12$\n\x06models\x18\x02 \x03(\x0b\x32\x14.switchyard.v1.Model\x12\x1a\n\x12\x64\x65\x66\x61ult_registrant\x18\x03 \x01(\t\"\x8e\x01\n\nRegistrant\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12$\n\x04port\x18\x04 \x01(\x0b\x32\x16.google.protobuf.Value\x12\x30\n\x08protocol\x18\x05 \x01(\x0e\x32\x1e.switchyard.v1.AdapterProtocol\"v\n\x05Model\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x12\n\nregistrant\x18\x03 \x01(\t\x12#\n\x05\x63hart\x18\x04 \x01(\x0b\x32\x14.switchyard.v1.Chart\x12\x15\n\ris_annotation\x18\x05 \x01(\x08\x32\xd1\x01\n\x0ePlannerService\x12\x41\n\x04Plan\x12\x1a.switchyard.v1.PlanRequest\x1a\x1b.switchyard.v1.PlanResponse0\x01\x12|\n\x0fGetCapabilities\x12\x33.switchyard.v1.PlannerServiceGetCapabilitiesRequest\x1a\x34.switchyard.v1.PlannerServiceGetCapabilitiesResponseBq\n\x11\x64\x65v.switchyard.v1P\x01Z)switchyard.dev/switchyard/v1;switchyardv1\xaa\x02\rSwitchyard.V1\xca\x02\rSwitchyard\\V1\xea\x02\x0eSwitchyard::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,36 +39,36 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._serialized_options = b'\n\021dev.switchyard.v1P\001Z)switchyard.dev/switchyard/v1;switchyardv1\252\002\rSwitchyard.V1\312\002\rSwitchyard\\V1\352\002\016Switchyard::V1'
   _globals['_FILE'].fields_by_name['content']._loaded_options = None
   _globals['_FILE'].fields_by_name['content']._serialized_options = b'\200\001\001'
-  _globals['_PLANREQUEST']._serialized_start=170
-  _globals['_PLANREQUEST']._serialized_end=883
-  _globals['_FLEETINPUT']._serialized_start=885
-  _globals['_FLEETINPUT']._serialized_end=1012
-  _globals['_PLACEMENT']._serialized_start=1014
-  _globals['_PLACEMENT']._serialized_end=1063
-  _globals['_PLANRESPONSE']._serialized_start=1066
-  _globals['_PLANRESPONSE']._serialized_end=1380
-  _globals['_PROBLEM']._serialized_start=1383
-  _globals['_PROBLEM']._serialized_end=1618
-  _globals['_PLANNERSERVICEGETCAPABILITIESREQUEST']._serialized_start=1620
-  _globals['_PLANNERSERVICEGETCAPABILITIESREQUEST']._serialized_end=1658
-  _globals['_PLANNERSERVICEGETCAPABILITIESRESPONSE']._serialized_start=1661
-  _globals['_PLANNERSERVICEGETCAPABILITIESRESPONSE']._serialized_end=1838
-  _globals['_DESIGN']._serialized_start=1841
-  _globals['_DESIGN']._serialized_end=2024
-  _globals['_FILESBYCLUSTER']._serialized_start=2026
-  _globals['_FILESBYCLUSTER']._serialized_end=2084
-  _globals['_FILEGROUP']._serialized_start=2086
-  _globals['_FILEGROUP']._serialized_end=2151
-  _globals['_FILES']._serialized_start=2153
-  _globals['_FILES']._serialized_end=2196
-  _globals['_FILE']._serialized_start=2198
-  _globals['_FILE']._serialized_end=2312
-  _globals['_REGISTRY']._serialized_start=2314
-  _globals['_REGISTRY']._serialized_end=2438
-  _globals['_REGISTRANT']._serialized_start=2441
-  _globals['_REGISTRANT']._serialized_end=2583
-  _globals['_MODEL']._serialized_start=2585
-  _globals['_MODEL']._serialized_end=2703
-  _globals['_PLANNERSERVICE']._serialized_start=2706
-  _globals['_PLANNERSERVICE']._serialized_end=2915
+  _globals['_PLANREQUEST']._serialized_start=197
+  _globals['_PLANREQUEST']._serialized_end=988
+  _globals['_FLEETINPUT']._serialized_start=990
+  _globals['_FLEETINPUT']._serialized_end=1117
+  _globals['_PLACEMENT']._serialized_start=1119
+  _globals['_PLACEMENT']._serialized_end=1168
+  _globals['_PLANRESPONSE']._serialized_start=1171
+  _globals['_PLANRESPONSE']._serialized_end=1535
+  _globals['_PROBLEM']._serialized_start=1538
+  _globals['_PROBLEM']._serialized_end=1773
+  _globals['_PLANNERSERVICEGETCAPABILITIESREQUEST']._serialized_start=1775
+  _globals['_PLANNERSERVICEGETCAPABILITIESREQUEST']._serialized_end=1813
+  _globals['_PLANNERSERVICEGETCAPABILITIESRESPONSE']._serialized_start=1816
+  _globals['_PLANNERSERVICEGETCAPABILITIESRESPONSE']._serialized_end=1993
+  _globals['_DESIGN']._serialized_start=1996
+  _globals['_DESIGN']._serialized_end=2223
+  _globals['_FILESBYCLUSTER']._serialized_start=2225
+  _globals['_FILESBYCLUSTER']._serialized_end=2283
+  _globals['_FILEGROUP']._serialized_start=2285
+  _globals['_FILEGROUP']._serialized_end=2350
+  _globals['_FILES']._serialized_start=2352
+  _globals['_FILES']._serialized_end=2395
+  _globals['_FILE']._serialized_start=2397
+  _globals['_FILE']._serialized_end=2511
+  _globals['_REGISTRY']._serialized_start=2513
+  _globals['_REGISTRY']._serialized_end=2637
+  _globals['_REGISTRANT']._serialized_start=2640
+  _globals['_REGISTRANT']._serialized_end=2782
+  _globals['_MODEL']._serialized_start=2784
+  _globals['_MODEL']._serialized_end=2902
+  _globals['_PLANNERSERVICE']._serialized_start=2905
+  _globals['_PLANNERSERVICE']._serialized_end=3114
 # @@protoc_insertion_point(module_scope)

@@ -2,6 +2,7 @@ import datetime
 
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import struct_pb2 as _struct_pb2
+from switchyard.v1 import chart_pb2 as _chart_pb2
 from switchyard.v1 import fleet_pb2 as _fleet_pb2
 from switchyard.v1 import plan_pb2 as _plan_pb2
 from google.protobuf.internal import containers as _containers
@@ -13,7 +14,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class PlanRequest(_message.Message):
-    __slots__ = ("design", "operation", "dry_run", "clusters", "include_dependencies", "registry", "options", "encoded", "problems_as_parts", "only", "with_dependencies", "with_dependents", "placements", "instance", "name", "strict", "check_schemas", "fleet", "one_plan", "patches", "images", "refuse_unknown_fields", "refuse_ciphertext", "without_revisions")
+    __slots__ = ("design", "operation", "dry_run", "clusters", "include_dependencies", "registry", "options", "encoded", "problems_as_parts", "only", "with_dependencies", "with_dependents", "placements", "instance", "name", "strict", "check_schemas", "fleet", "one_plan", "patches", "images", "refuse_unknown_fields", "refuse_ciphertext", "without_revisions", "chart_facts", "assume_lookups_empty")
     DESIGN_FIELD_NUMBER: _ClassVar[int]
     OPERATION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
@@ -39,6 +40,8 @@ class PlanRequest(_message.Message):
     REFUSE_UNKNOWN_FIELDS_FIELD_NUMBER: _ClassVar[int]
     REFUSE_CIPHERTEXT_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_REVISIONS_FIELD_NUMBER: _ClassVar[int]
+    CHART_FACTS_FIELD_NUMBER: _ClassVar[int]
+    ASSUME_LOOKUPS_EMPTY_FIELD_NUMBER: _ClassVar[int]
     design: Design
     operation: _plan_pb2.Operation
     dry_run: bool
@@ -63,7 +66,9 @@ class PlanRequest(_message.Message):
     refuse_unknown_fields: bool
     refuse_ciphertext: bool
     without_revisions: bool
-    def __init__(self, design: _Optional[_Union[Design, _Mapping]] = ..., operation: _Optional[_Union[_plan_pb2.Operation, str]] = ..., dry_run: _Optional[bool] = ..., clusters: _Optional[_Iterable[str]] = ..., include_dependencies: _Optional[bool] = ..., registry: _Optional[_Union[Registry, _Mapping]] = ..., options: _Optional[_Union[_plan_pb2.RunOptions, _Mapping]] = ..., encoded: _Optional[bool] = ..., problems_as_parts: _Optional[bool] = ..., only: _Optional[_Iterable[str]] = ..., with_dependencies: _Optional[bool] = ..., with_dependents: _Optional[bool] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., instance: _Optional[str] = ..., name: _Optional[str] = ..., strict: _Optional[bool] = ..., check_schemas: _Optional[bool] = ..., fleet: _Optional[_Union[FleetInput, _Mapping]] = ..., one_plan: _Optional[bool] = ..., patches: _Optional[_Iterable[_Union[File, _Mapping]]] = ..., images: _Optional[_Iterable[_Union[_fleet_pb2.Image, _Mapping]]] = ..., refuse_unknown_fields: _Optional[bool] = ..., refuse_ciphertext: _Optional[bool] = ..., without_revisions: _Optional[bool] = ..., **kwargs) -> None: ...
+    chart_facts: _containers.RepeatedCompositeFieldContainer[_chart_pb2.ChartFacts]
+    assume_lookups_empty: bool
+    def __init__(self, design: _Optional[_Union[Design, _Mapping]] = ..., operation: _Optional[_Union[_plan_pb2.Operation, str]] = ..., dry_run: _Optional[bool] = ..., clusters: _Optional[_Iterable[str]] = ..., include_dependencies: _Optional[bool] = ..., registry: _Optional[_Union[Registry, _Mapping]] = ..., options: _Optional[_Union[_plan_pb2.RunOptions, _Mapping]] = ..., encoded: _Optional[bool] = ..., problems_as_parts: _Optional[bool] = ..., only: _Optional[_Iterable[str]] = ..., with_dependencies: _Optional[bool] = ..., with_dependents: _Optional[bool] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., instance: _Optional[str] = ..., name: _Optional[str] = ..., strict: _Optional[bool] = ..., check_schemas: _Optional[bool] = ..., fleet: _Optional[_Union[FleetInput, _Mapping]] = ..., one_plan: _Optional[bool] = ..., patches: _Optional[_Iterable[_Union[File, _Mapping]]] = ..., images: _Optional[_Iterable[_Union[_fleet_pb2.Image, _Mapping]]] = ..., refuse_unknown_fields: _Optional[bool] = ..., refuse_ciphertext: _Optional[bool] = ..., without_revisions: _Optional[bool] = ..., chart_facts: _Optional[_Iterable[_Union[_chart_pb2.ChartFacts, _Mapping]]] = ..., assume_lookups_empty: _Optional[bool] = ..., **kwargs) -> None: ...
 
 class FleetInput(_message.Message):
     __slots__ = ("file", "structured", "values_applied")
@@ -84,13 +89,14 @@ class Placement(_message.Message):
     def __init__(self, components: _Optional[_Iterable[str]] = ..., clusters: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PlanResponse(_message.Message):
-    __slots__ = ("header", "step", "trailer", "encoded", "problem", "strategy", "all_fields_known")
+    __slots__ = ("header", "step", "trailer", "encoded", "problem", "strategy", "open_lookups", "all_fields_known")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
     TRAILER_FIELD_NUMBER: _ClassVar[int]
     ENCODED_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     STRATEGY_FIELD_NUMBER: _ClassVar[int]
+    OPEN_LOOKUPS_FIELD_NUMBER: _ClassVar[int]
     ALL_FIELDS_KNOWN_FIELD_NUMBER: _ClassVar[int]
     header: _plan_pb2.PlanHeader
     step: _plan_pb2.PlanStep
@@ -98,8 +104,9 @@ class PlanResponse(_message.Message):
     encoded: _plan_pb2.EncodedPart
     problem: Problem
     strategy: _fleet_pb2.Strategy
+    open_lookups: _chart_pb2.OpenLookups
     all_fields_known: bool
-    def __init__(self, header: _Optional[_Union[_plan_pb2.PlanHeader, _Mapping]] = ..., step: _Optional[_Union[_plan_pb2.PlanStep, _Mapping]] = ..., trailer: _Optional[_Union[_plan_pb2.PlanTrailer, _Mapping]] = ..., encoded: _Optional[_Union[_plan_pb2.EncodedPart, _Mapping]] = ..., problem: _Optional[_Union[Problem, _Mapping]] = ..., strategy: _Optional[_Union[_fleet_pb2.Strategy, _Mapping]] = ..., all_fields_known: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_plan_pb2.PlanHeader, _Mapping]] = ..., step: _Optional[_Union[_plan_pb2.PlanStep, _Mapping]] = ..., trailer: _Optional[_Union[_plan_pb2.PlanTrailer, _Mapping]] = ..., encoded: _Optional[_Union[_plan_pb2.EncodedPart, _Mapping]] = ..., problem: _Optional[_Union[Problem, _Mapping]] = ..., strategy: _Optional[_Union[_fleet_pb2.Strategy, _Mapping]] = ..., open_lookups: _Optional[_Union[_chart_pb2.OpenLookups, _Mapping]] = ..., all_fields_known: _Optional[bool] = ...) -> None: ...
 
 class Problem(_message.Message):
     __slots__ = ("code", "component_id", "component", "field", "at", "message", "hint", "files", "hits_nothing", "named_options")
@@ -144,16 +151,18 @@ class PlannerServiceGetCapabilitiesResponse(_message.Message):
     def __init__(self, version: _Optional[str] = ..., features: _Optional[_Iterable[str]] = ..., max_message_bytes: _Optional[int] = ..., max_clusters: _Optional[int] = ..., max_planning_time: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class Design(_message.Message):
-    __slots__ = ("document", "structured", "files", "files_by_cluster")
+    __slots__ = ("document", "structured", "files", "files_by_cluster", "chart")
     DOCUMENT_FIELD_NUMBER: _ClassVar[int]
     STRUCTURED_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
     FILES_BY_CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    CHART_FIELD_NUMBER: _ClassVar[int]
     document: str
     structured: _struct_pb2.Struct
     files: Files
     files_by_cluster: FilesByCluster
-    def __init__(self, document: _Optional[str] = ..., structured: _Optional[_Union[_struct_pb2.Struct, _Mapping]] = ..., files: _Optional[_Union[Files, _Mapping]] = ..., files_by_cluster: _Optional[_Union[FilesByCluster, _Mapping]] = ...) -> None: ...
+    chart: _chart_pb2.ChartInput
+    def __init__(self, document: _Optional[str] = ..., structured: _Optional[_Union[_struct_pb2.Struct, _Mapping]] = ..., files: _Optional[_Union[Files, _Mapping]] = ..., files_by_cluster: _Optional[_Union[FilesByCluster, _Mapping]] = ..., chart: _Optional[_Union[_chart_pb2.ChartInput, _Mapping]] = ...) -> None: ...
 
 class FilesByCluster(_message.Message):
     __slots__ = ("groups",)

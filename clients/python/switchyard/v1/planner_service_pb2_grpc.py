@@ -60,14 +60,15 @@ class PlannerServiceServicer:
     def Plan(self, request, context):
         """Plan validates a design, routes each component according to the registrant of its model, and returns an ordered plan: one
         header, the steps in an order that respects `depends_on` and `runs_after`, and one trailer. The response parts can be sent to
-        ExecutorService.Execute unchanged.
+        ExecutorService.Execute unchanged. The plan of a chart also has `encoded` parts with its sources.
 
         Errors:
         - INVALID_ARGUMENT `DESIGN_INVALID` if the design has problems, with one BadRequest violation per problem, as many as fit
         into 8 KiB. Of more than 20 problems, those with the same text share a violation. If some are omitted, a last violation
         without field and reason gives their number; `problems_as_parts` returns all of them.
         - INVALID_ARGUMENT `REQUEST_INVALID` if the request is invalid apart from the design.
-        - FAILED_PRECONDITION `REGISTRANT_ADDRESS_INVALID`, or `REQUEST_TOO_NEW` with `refuse_unknown_fields`.
+        - FAILED_PRECONDITION `REGISTRANT_ADDRESS_INVALID`, or `REQUEST_TOO_NEW` with `refuse_unknown_fields`. For a chart,
+        `CHARTS_UNAVAILABLE`, `CHART_FACTS_MISSING`, or `CLUSTER_UNUSABLE` if the facts of a cluster do not allow the request.
         - RESOURCE_EXHAUSTED `MESSAGE_TOO_LARGE` (the request, or a part of the response), `REQUEST_TOO_COSTLY` if planning takes
         more memory or time than a request of its size may use, or `TOO_BUSY` with RetryInfo if other requests use what it needs.
         - DEADLINE_EXCEEDED if the request does not arrive in time.

@@ -10,7 +10,7 @@ use tokio::time::{Duration, sleep};
 
 use super::{ChartKey, identity::version};
 use crate::{
-    clients::helm::{self, Bounds, Folder, Helm, HelmCall, archive},
+    clients::helm::{self, Bounds, Folder, Helm, HelmCall, Network, archive},
     mask::Secrets,
     pauses,
     policy::responses::{Failure, Reason, classify},
@@ -71,9 +71,16 @@ pub(super) async fn fetch(
     let HelmChartSource { mut arguments, files } = source(key);
     arguments.push(format!("--destination={}", destination.display()));
     let about = helm::HelmSpanFields { chart: &shown, ..Default::default() };
-    let call = HelmCall { command: "pull", arguments, waits: false, files, memory: MEMORY, about };
+    let call = HelmCall {
+        command: "pull",
+        arguments,
+        files: files.into_iter().map(|(name, text)| (name.into(), text.into())).collect(),
+        memory: MEMORY,
+        network: Network::ChartHost,
+        ..HelmCall::default()
+    };
     let stop = bounds.stop.clone();
-    (|| helm.call(&call, bounds))
+    (|| helm.call(&call, about, bounds))
         .retry(pauses::until(bounds.deadline, BACKOFF.with_max_times(RETRIES)))
         .when(is_busy)
         .sleep(move |pause| stop.clone().run_until_cancelled_owned(sleep(pause)).map(drop))

@@ -32,7 +32,7 @@ pub(super) async fn parse(manifest: String, place: &str) -> Result<Vec<ReleaseOb
 fn read(manifest: &str) -> Option<Vec<ReleaseObject>> {
     let mut objects = Vec::new();
     for document in documents(manifest) {
-        let value: Value = crate::clients::helm::archive::read_yaml(&document)?;
+        let value: Value = switchyard_service::helm::read_yaml(&document)?;
         gather(&value, &mut objects);
     }
     Some(objects)

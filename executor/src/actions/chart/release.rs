@@ -13,16 +13,13 @@ use super::{
     values::{self, ReleaseValues},
 };
 use crate::{
-    clients::helm::{self, Action, HelmCall},
+    clients::helm::{self, Action, HelmCall, Network},
     kubernetes::objects::namespace,
     mask::{Secrets, Unmasked},
     plan::UnitOutcome,
     policy::responses::{Failure, Reason, classify},
 };
 
-/// Memory limit for helm's work on a cluster, in bytes. The largest charts need about a third of
-/// it.
-const MEMORY: u64 = 1024 * 1024 * 1024;
 /// Flags of every install and upgrade. A chart's schema can refer to any URL or file, which helm
 /// would read to check the values against it.
 const PINS: [&str; 2] = ["--skip-schema-validation", "--hide-notes"];
@@ -360,17 +357,25 @@ impl ChartTask<'_> {
         let chart = self.key.shown();
         let about =
             helm::HelmSpanFields { chart: &chart, release, namespace, cluster: &self.cluster.name };
-        let mut files = vec![(kubeconfig, self.kubeconfig.to_owned())];
+        let mut files = vec![(kubeconfig.to_owned(), self.kubeconfig.to_owned().into())];
         if let (Action::Put { .. }, Some(values)) = (action, self.values) {
             let name = "values.json";
-            files.push((name, values.text.to_owned()));
+            files.push((name.to_owned(), values.text.to_owned().into()));
             arguments.push(format!("--values={}", HelmCall::file(name)));
             // Otherwise helm takes an empty map for a request to keep the release's values.
             arguments.extend((command == "upgrade").then(|| "--reset-values".to_owned()));
         }
         let waits = ["install", "upgrade", "uninstall"].contains(&command);
-        let call = HelmCall { command, arguments, waits, files, memory: MEMORY, about };
-        self.installer.helm.call(&call, self.bounds).await
+        let call = HelmCall {
+            command,
+            arguments,
+            waits,
+            files,
+            memory: switchyard_service::helm::RENDERING_MEMORY,
+            network: Network::Cluster,
+            ..HelmCall::default()
+        };
+        self.installer.helm.call(&call, about, self.bounds).await
     }
 
     fn failed(&self, what: &str, error: &helm::Error) -> Failed {

@@ -30,6 +30,7 @@ use tokio::{sync::OnceCell, time::Instant};
 use super::{
     ClusterListings, Inventory, SearchedNamespaces,
     adapter_left_overs::{AdapterLeftOvers, AdapterSearch},
+    helm_release,
     list::{Labelled, Query},
     namesakes, needs,
 };
@@ -253,6 +254,14 @@ impl LeftOverSearch<'_> {
             && matches!(design_history, Some(DesignHistory::Kinds(_) | DesignHistory::Nothing));
         dropped.is_unproven |= !knows_kinds && !dropped.gaps.is_empty();
 
+        match helm_release::dropped(cx, at, deadline).boxed().await {
+            Ok(objects) => dropped.objects.extend(objects),
+            Err(unread) => {
+                dropped.gap(&unread.object.kind, unread.failure.message);
+                dropped.fail(cx, at, "an object of the Helm release could not be read");
+            }
+        }
+
         let mut uids = HashSet::new();
         dropped.objects.retain(|object| {
             is_left_over(cx, at, object.live()) && uids.insert(object.metadata.uid.clone())
@@ -428,7 +437,7 @@ fn is_left_over(cx: &Context, at: ClusterIx, object: Live<'_>) -> bool {
         hooks.any(|hook| hook.head.metadata.name == metadata.name && is_there(hook))
     };
     !metadata.name.is_empty()
-        && (object.is_labelled_by(instance) || is_recorded())
+        && (object.is_labelled_by(instance) || is_recorded() || instance.inherits(metadata))
         && cx.state.step_of(at, object).is_none()
         && !(object.is_hook() || (cx.plan.deploys() && has_name_of_hook()))
 }

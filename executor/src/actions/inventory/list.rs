@@ -99,7 +99,7 @@ impl Query<'_> {
 
     /// Lists what a deletion has to know of the objects of a kind. A failure is tried once more,
     /// since a CRD may just have been deleted.
-    pub(super) async fn labelled(
+    pub(in crate::actions) async fn labelled(
         self,
         kind: &(String, String),
     ) -> Result<KindListing<Labelled>, ListError> {

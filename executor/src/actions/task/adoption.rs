@@ -78,8 +78,8 @@ fn was_ours(task: &ObjectTask<'_>, metadata: &Metadata) -> bool {
     task.cx.state.instance.has_applied(metadata) || is_of_own_release(task, metadata)
 }
 
-/// The client that renders a chart has checked that a release of the same name is gone, or takes
-/// that release over.
+/// The start of the run has checked that a release of the same name is gone, or the run takes that
+/// release over.
 pub(in crate::actions) fn is_of_own_release(task: &ObjectTask<'_>, metadata: &Metadata) -> bool {
     Release::of(metadata).is_some_and(|release| release.is(&task.cx.state.instance))
         && task.cx.plan.sources.chart_on(task.at).is_some()

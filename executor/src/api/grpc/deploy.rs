@@ -1,6 +1,7 @@
 //! Deploy up to its run: asks the planner, and turns the plan into what a caller would have sent to
 //! Execute or StartRollout. From there on, a call of Deploy takes the same way as those.
 
+mod chart;
 mod request;
 
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
@@ -13,7 +14,10 @@ use switchyard_service::auth::{Credential, Identity};
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
-use self::request::{CheckedRequest, Operation, PlanOperation};
+use self::{
+    chart::ChartPlanning,
+    request::{CheckedRequest, Operation, PlanOperation},
+};
 use super::{
     incoming::Requests,
     planner::PlannerMessage,
@@ -42,8 +46,8 @@ impl Executor {
         let (request, operation) = CheckedRequest::of(request)?;
         let id = RequestId::new(caller, request.id());
 
-        let PlanOperation { plan, dry_run, digest } = match operation {
-            Operation::Plan(operation) => operation,
+        let PlanOperation { plan, dry_run, digest, chart } = match operation {
+            Operation::Plan(operation) => *operation,
             Operation::Stored(part) => {
                 self.refuse_id_of_a_rollout(&id).await?;
                 let parts = for_execute(request, stream::iter([Ok(*part)]).boxed());
@@ -56,6 +60,7 @@ impl Executor {
         }
 
         let planner = self.planner.as_ref().ok_or_else(refuse::no_planner)?;
+        let identity = caller;
         let caller = caller.zip(extensions.get::<Credential>());
         // The layer that authenticates a call has taken the token out of its metadata.
         let authorization = match caller {
@@ -63,7 +68,16 @@ impl Executor {
             None => metadata.as_ref().get(http::header::AUTHORIZATION).cloned(),
         };
         let planning = async {
-            let mut messages = planner.plan(plan, authorization).await?;
+            let mut messages = match &chart {
+                Some(targets) => {
+                    let memory = self.engine.budget.share(self.incoming.max_plan_bytes).into();
+                    let engine = &self.engine;
+                    let planning =
+                        ChartPlanning { engine, planner, caller: identity, authorization, memory };
+                    Box::pin(planning.plan(&plan, targets)).await?
+                }
+                None => planner.plan(plan, authorization).await?,
+            };
             Ok::<_, Status>((messages.try_next().await?, messages))
         };
         let planning = self.engine.shutdown.token().run_until_cancelled_owned(planning);
@@ -80,11 +94,19 @@ impl Executor {
             Ok(rollout(Box::pin(starting).await?))
         } else {
             self.refuse_id_of_a_rollout(&id).await?;
-            // The session takes its own share for the plan.
-            drop(share);
+            let mut parts = of_plan(messages);
+            match request.approval.as_ref().filter(|_| chart.is_some()) {
+                Some(v1::Approval { digest }) => {
+                    let finding =
+                        chart::as_previewed(&self.engine, identity, digest, (parts, share));
+                    parts = Box::pin(finding).await?;
+                }
+                // The session takes its own share for the plan.
+                None => drop(share),
+            }
+
             extensions.insert(digest);
-            let parts =
-                Request::from_parts(metadata, extensions, for_execute(request, of_plan(messages)));
+            let parts = Request::from_parts(metadata, extensions, for_execute(request, parts));
             Ok(events(self.start_session(parts, deadline, false)?.into_inner()))
         }
     }
@@ -174,7 +196,7 @@ fn rollout(started: v1::RolloutStarted) -> ResponseStream<KeptDeployResponse> {
 fn of_plan(messages: Requests<PlannerMessage>) -> Requests<Part> {
     let parts = messages.try_filter_map(|message| match message {
         PlannerMessage::Part(part) => future::ok(Some(Part::Encoded(part))),
-        PlannerMessage::Strategy(_) | PlannerMessage::Problem(_) => future::ok(None),
+        _ => future::ok(None),
     });
     parts.boxed()
 }
@@ -209,7 +231,7 @@ fn for_start_rollout(
                 KeptStartRolloutRequest { strategy: Some(strategy), ..Default::default() };
             future::ok(Some(request))
         }
-        PlannerMessage::Problem(_) => future::ok(None),
+        PlannerMessage::Problem(_) | PlannerMessage::OpenLookups(_) => future::ok(None),
     });
     stream::iter(of_request.map(with_part).map(Ok)).chain(of_plan).boxed()
 }

@@ -14,7 +14,7 @@ use tracing::{Instrument as _, Span};
 
 use super::{
     access::{MOST_CLUSTERS, with_access},
-    refuse, revision,
+    chart_facts, refuse, revision,
     service::{ResponseStream, caller},
 };
 use crate::engine::{Engine, permits::ClusterPermit};
@@ -146,6 +146,24 @@ impl DeploymentService for Deployments {
 
         let _place = self.places.acquire().await;
         Ok(Response::new(self.engine.describe_cluster(caller.as_deref(), permit).await?))
+    }
+
+    async fn get_chart_facts(
+        &self,
+        request: Request<v1::GetChartFactsRequest>,
+    ) -> Result<Response<v1::GetChartFactsResponse>, Status> {
+        let caller = caller(&self.engine, &request)?;
+        let request = request.into_inner();
+        let wanted = chart_facts::deployment_of(&request)?;
+        let (name, source) =
+            with_access(&[request.cluster], Vec::from_iter(request.access))?.remove(0);
+
+        let _place = self.places.acquire().await;
+        let memory = self.engine.budget.share(self.max_plan_bytes).into();
+        let wanted = (&wanted, &request.lookups[..]);
+        let facts =
+            self.engine.chart_facts(caller.as_deref(), (&name, &source), wanted, &memory).await?;
+        Ok(Response::new(v1::GetChartFactsResponse { facts: Some(facts) }))
     }
 
     async fn list_deployments(

@@ -18,6 +18,7 @@ use switchyard_proto::{
 };
 use switchyard_service::{
     auth::{Credential, Identity},
+    in_use::InUse,
     received::Received,
 };
 use tokio::{
@@ -34,7 +35,6 @@ use crate::{
         request_id::{self, RequestId},
         runs::RunFollower,
     },
-    in_use::InUse,
     policy::request::RequestDigest,
 };
 

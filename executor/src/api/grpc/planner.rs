@@ -39,6 +39,7 @@ pub(super) enum PlannerMessage {
     Part(v1::EncodedPart),
     Strategy(Bytes),
     Problem(Bytes),
+    OpenLookups(v1::OpenLookups),
 }
 
 /// `PlanResponse` as the planner sends it for a request with `encoded`.
@@ -50,6 +51,8 @@ struct EncodedPlanResponse {
     problem: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "10")]
     strategy: Option<Bytes>,
+    #[prost(message, optional, tag = "101")]
+    open_lookups: Option<v1::OpenLookups>,
 }
 
 enum PlannerPlace {
@@ -179,6 +182,9 @@ impl PlanCall {
         while let Some(response) = self.wait(responses.try_next()).await? {
             if let Some(problem) = response.problem {
                 return Ok(Some(PlannerMessage::Problem(problem)));
+            }
+            if let Some(lookups) = response.open_lookups {
+                return Ok(Some(PlannerMessage::OpenLookups(lookups)));
             }
 
             // The stream is not read to its end before the run has started, and the span must not

@@ -111,6 +111,8 @@ fn mask(
         chart.input_digest.clear();
         chart.output_digest.clear();
         chart.fingerprint.clear();
+        // The names may come from secret values.
+        chart.lookups.clear();
         // These are the objects without any mask.
         chart.rendering.clear();
     }

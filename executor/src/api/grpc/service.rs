@@ -49,7 +49,7 @@ const MAX_QUEUED_BATCHES: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 41] = [
+const FEATURES: [&str; 42] = [
     "encoded",
     "start",
     "existing",
@@ -91,6 +91,7 @@ const FEATURES: [&str; 41] = [
     "age",
     "get_request",
     "named_deployment",
+    "get_chart_facts",
 ];
 
 /// Further features, with a store.

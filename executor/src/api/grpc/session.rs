@@ -134,7 +134,7 @@ impl ExecuteSession {
                 Ok(Arrival::Plan(accepted)) => Ok(*accepted),
                 Err(status) => Err(status),
             };
-            let received = received.and_then(if compares { comparison } else { without_stages });
+            let received = received.and_then(if compares { comparison } else { executable });
             let accepted =
                 received.inspect_err(|status| record_refusal(status, caller.as_deref()))?;
             // A plan may take minutes to arrive.
@@ -217,12 +217,17 @@ fn named_clusters(plan: &Plan) -> String {
     listed(&plan.clusters.raw, 10).join(", ")
 }
 
-/// Refuses a plan that would reach all its clusters at once, although its fleet has stages.
-fn without_stages(accepted: Accepted) -> Result<Accepted, Status> {
-    if accepted.header.has_stages && !accepted.plan.dry_run {
-        return Err(intake::Error::HasStages.into());
+/// Refuses a plan that only a preview may take.
+fn executable(accepted: Accepted) -> Result<Accepted, Status> {
+    if accepted.plan.dry_run {
+        Ok(accepted)
+    } else if accepted.header.has_stages {
+        Err(intake::Error::HasStages.into())
+    } else if accepted.header.lacks_chart_facts {
+        Err(intake::Error::LacksChartFacts.into())
+    } else {
+        Ok(accepted)
     }
-    Ok(accepted)
 }
 
 /// Turns an accepted plan into one that is only compared with the clusters.

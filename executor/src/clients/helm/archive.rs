@@ -12,6 +12,7 @@ use std::{
 
 use flate2::read::MultiGzDecoder;
 use serde::Deserialize;
+use switchyard_service::helm::read_yaml;
 use tar::{Archive, Entry, EntryType};
 
 /// Largest archive, in bytes. The largest published ones have about 1 MiB, and a release's record
@@ -76,15 +77,6 @@ impl<R: Read> Read for Bounded<R> {
         self.left = self.left.checked_sub(read as u64).ok_or(io::ErrorKind::FileTooLarge)?;
         Ok(read)
     }
-}
-
-/// Reads YAML as helm does: of a repeated key, the last value counts.
-pub fn read_yaml<T: serde::de::DeserializeOwned>(text: &str) -> Option<T> {
-    serde_saphyr::from_str_with_options(
-        text,
-        serde_saphyr::options! { duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins },
-    )
-    .ok()
 }
 
 /// Checks the archive. Blocks the thread; the limits bound for how long.

@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn run_leaves_places_to_others_and_a_cluster_to_other_clusters() {
-        let helm = Helm::new(None);
+        let helm = Helm::new(switchyard_service::helm::Helm::of_flag(None).unwrap());
         let first = helm.places("", 2);
         let second = helm.places("", 1);
         let take =
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn caller_leaves_places_to_other_callers() {
-        let helm = Helm::new(None);
+        let helm = Helm::new(switchyard_service::helm::Helm::of_flag(None).unwrap());
         let runs = ["ann", "ann", "ann", "bob"].map(|caller| helm.places(caller, 1));
         let taken = runs.each_ref().map(|run| {
             (0..20)

@@ -35,6 +35,7 @@ impl Error {
                 )
             }
             Self::HasStages => refusal(ErrorReason::PlanHasStages, text),
+            Self::LacksChartFacts => refusal(ErrorReason::ChartFactsMissing, text),
             Self::Cancelled => refusal(ErrorReason::RunCancelled, text),
         }
     }

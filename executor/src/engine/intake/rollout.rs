@@ -14,6 +14,8 @@ use switchyard_proto::{
 };
 use switchyard_service::{
     budget::{Budget, Share},
+    message,
+    message::options::FROM_HELM,
     status::capped,
 };
 
@@ -175,6 +177,17 @@ impl PartialRolloutRequest {
                 "header.operation",
                 "a rollout deploys; use Execute to undeploy or test",
             );
+        }
+        if accepted.header.lacks_chart_facts && !plan.dry_run {
+            return Err(Error::LacksChartFacts);
+        }
+        if plan.sources.replace_a_release() {
+            let what = message!(
+                "a rollout cannot give a release back to Helm; deploy with {} and without stages \
+                 first",
+                FROM_HELM
+            );
+            return invalid("source.replaces", what);
         }
         if self.variants.first().is_some_and(|variant| {
             variant.deployment.design != plan.design_key()

@@ -38,6 +38,9 @@ pub(super) fn check(source: &v1::PlanSource) -> Result<(), Error> {
             return invalid("source.chart.revision", format!("must be at most {MAX_REVISION}"));
         }
     }
+    if source.request_digest.len() > MAX_DIGEST {
+        return invalid("source.request_digest", format!("must have at most {MAX_DIGEST} bytes"));
+    }
     if source.provided_crds.iter().any(|crd| crd.deployment.len() > MAX_NAME) {
         return invalid(
             "source.provided_crds",

@@ -5,6 +5,7 @@
 //! same checks as one that arrives in a stream.
 
 use bytes::Bytes;
+use itertools::Itertools as _;
 use prost::{
     Message,
     encoding::{self, WireType},
@@ -87,7 +88,9 @@ impl Parts {
                 v1::PlanPartKind::Step => {
                     _ = encoder.step(&v1::PlanStep::default(), Some(&part.bytes))
                 }
-                v1::PlanPartKind::Trailer | v1::PlanPartKind::Unspecified => {}
+                v1::PlanPartKind::Source
+                | v1::PlanPartKind::Trailer
+                | v1::PlanPartKind::Unspecified => {}
             }
         }
         encoder.finish()
@@ -225,6 +228,11 @@ impl Intake {
                 // An object that is no longer ready stops the prune, and must not revert the run.
                 options.set_on_failure(v1::OnFailure::Stop);
             }
+            Action::Revert(_) if head.sources.iter().any(|source| source.replaces.is_some()) => {
+                let what = "that run took over a Helm release, whose record is gone; roll back to \
+                            the revision that Helm deployed";
+                return invalid("follow_up", what);
+            }
             // A rollback that is cut short leaves neither version.
             Action::Revert(_) => {
                 options.set_prune(v1::Prune::Report);
@@ -255,6 +263,7 @@ impl Intake {
         for source in &mut head.sources {
             source.is_install = None;
             source.replaces = None;
+            source.last_run_id = None;
         }
 
         let mut header = again(header, stored)?;
@@ -328,6 +337,40 @@ impl Intake {
             ..Default::default()
         })
     }
+}
+
+/// Returns the parts of a dry run's plan for the run that follows it. `fresh` is the header of that
+/// run's own plan, and gives the options. Returns `None` unless both plans are of a chart with this
+/// `request_digest`.
+pub(crate) fn parts_of_preview(
+    (head, steps): (&[u8], &Bytes),
+    fresh: &v1::PlanHeader,
+    request_digest: &[u8],
+) -> Result<Option<Vec<Part>>, Error> {
+    let (head, previewed, steps) = read(head, steps)?;
+    let digests = head.sources.iter().map(|source| &source.request_digest[..]);
+    if digests.dedup().ne([request_digest]) {
+        return Ok(None);
+    }
+
+    let v1::PlanHeader { dry_run, options, traceparent, .. } = fresh.clone();
+    let mut header = v1::PlanHeader { dry_run, options, traceparent, ..previewed };
+    let mut digest = PlanDigest::new(&header);
+    for step in &steps {
+        digest.encoded_step(step);
+    }
+    header.plan_id = digest.plan_id();
+
+    let trailer = v1::PlanTrailer {
+        plan_id: header.plan_id.clone(),
+        step_count: header.step_count,
+        ..Default::default()
+    };
+    let mut parts = Vec::from_iter(encoded(v1::PlanPartKind::Header, header.encode_to_vec()));
+    parts.extend(head.sources.into_iter().map(Part::Source));
+    parts.extend(steps.iter().filter_map(|step| encoded(v1::PlanPartKind::Step, step.to_vec())));
+    parts.push(Part::Trailer(trailer));
+    Ok(Some(parts))
 }
 
 /// Returns the header for a new run of a plan, without an id.

@@ -28,6 +28,9 @@ use crate::{
     },
 };
 
+/// The caller that is recorded for the revision that is made from a Helm release.
+pub(super) const HELM_CALLER: &str = "helm";
+
 /// A plan that is to become a revision.
 pub(super) struct Drafts {
     parts: Parts,
@@ -243,7 +246,7 @@ impl RevisionWriter<'_> {
             version: chart.version,
             state: DeploymentState::Deployed,
             time: time.unwrap_or_else(lease::record::now),
-            caller: "helm".into(),
+            caller: HELM_CALLER.into(),
             ..revision
         })
     }

@@ -10,6 +10,7 @@ use std::{
 use bytes::Bytes;
 use prost::Message;
 use switchyard_proto::v1::{self, RolloutState};
+use switchyard_service::in_use::InUse;
 use tokio::{
     sync::{Mutex, MutexGuard, Notify, OnceCell},
     time::Instant,
@@ -26,7 +27,6 @@ use crate::{
         intake::rollout::Template,
         tail::{LogLength, LogReadResult},
     },
-    in_use::InUse,
     rollout::{
         Machine, Purpose, RolloutCommand, RolloutLogEntry,
         notice::may_have_notice,

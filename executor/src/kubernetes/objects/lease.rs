@@ -359,6 +359,18 @@ impl LeaseClaim {
         if reply.status == StatusCode::OK { Ok(()) } else { Err(refusal(&reply)) }
     }
 
+    /// Records the deployments in a Lease that the run holds.
+    pub(crate) async fn note_deployments(
+        &self,
+        cluster: &Cluster,
+        deployments: &[Deployment],
+        deadline: &mut Deadline,
+    ) -> Result<(), Error> {
+        let changes = [self.is_ours(), set(DEPLOYMENTS, &deployment::text(deployments))];
+        let reply = self.patch(cluster, &changes, deadline).await?;
+        if reply.status == StatusCode::OK { Ok(()) } else { Err(refusal(&reply)) }
+    }
+
     /// Returns what the Lease records, without acquiring it; `None` if there is no Lease.
     pub(crate) async fn read(&self, cluster: &Cluster) -> Result<Option<HeldLease>, Error> {
         let found = self.holder_now(cluster, &mut deadline()).await?;

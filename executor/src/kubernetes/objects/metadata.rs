@@ -20,7 +20,7 @@ use crate::{
         managed_fields,
         ownership::{
             self, COMPONENT_ID, Instance, OWNERSHIP_ANNOTATIONS, Owner, managers,
-            tracking::{SharingDesign, user_key},
+            tracking::{SharingDesign, Tracking, user_key},
         },
         proof::{APPLIED, DEPENDS_ON, TRACKING},
         responses::classify::{self, RequestEffect, Subject, Verdict},
@@ -60,6 +60,31 @@ impl MetadataPatcher<'_> {
             "annotations": {&key: user.map(SharingDesign::text)},
         });
         self.change(&self.instance.manager, read, changes).await.map(drop)
+    }
+
+    /// Makes the instance the owner of an object that no design owns. Controllers write the object
+    /// at any time, so only its uid must still be that of `read`.
+    pub(crate) async fn adopt(&self, read: &Metadata, tracking: &Tracking) -> Result<(), Verdict> {
+        let Instance { id, manager, .. } = self.instance;
+        for _ in 0..TRIES {
+            let Some(object) = self.read().await? else { return Ok(()) };
+            let now = Metadata::of(&object);
+            if now.uid != read.uid || ownership::owner(&now, id) != Owner::Nobody {
+                return Ok(());
+            }
+
+            let changes = json!({
+                "labels": {DESIGN_LABEL: id},
+                "annotations": {TRACKING: tracking},
+                "resourceVersion": now.resource_version,
+            });
+            if let Some(object) = self.patch(manager, changes).await? {
+                // If the migration fails, the next deployment of the object makes up for it.
+                self.migrate(object, manager).await.ok();
+                return Ok(());
+            }
+        }
+        Err(classify::changed_meanwhile(self.subject))
     }
 
     /// Ends the instance's use of the object. `read` is the metadata that the decision was based

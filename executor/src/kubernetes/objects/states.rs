@@ -1,6 +1,8 @@
 //! The latest state of the objects of a design. There is one watch per kind and namespace, shared
 //! by all waits, or one per kind over all namespaces if there are many.
 
+use switchyard_service::in_use::InUse;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -15,9 +17,7 @@ use super::{
     Cluster,
     watch::{self, ObjectEvent, WatchSelector, WatchStart},
 };
-use crate::{
-    in_use::InUse, kubernetes::client::discovery::Resource, policy::responses::classify::Subject,
-};
+use crate::{kubernetes::client::discovery::Resource, policy::responses::classify::Subject};
 
 /// Number of watches of a kind in single namespaces before the kind is watched over all namespaces.
 const NAMESPACES: usize = 10;

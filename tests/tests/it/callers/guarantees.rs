@@ -13,7 +13,7 @@ use switchyard_proto::derived;
 use switchyard_tests::{
     fault::Proxy,
     programs::Program,
-    sandbox::{Credential, Kubeconfig, Sandbox},
+    sandbox::{Credential, Kubeconfig, Sandbox, Tool, Toolbox},
 };
 
 use self::interfaces::{Answer, Caller, Interface, Order};
@@ -34,7 +34,7 @@ struct Guarantee {
     uses: &'static [&'static str],
 }
 
-const GUARANTEES: [Guarantee; 8] = [
+const GUARANTEES: [Guarantee; 9] = [
     Guarantee {
         name: "approval",
         holds: |case| case.approval().boxed_local(),
@@ -72,6 +72,11 @@ const GUARANTEES: [Guarantee; 8] = [
         name: "revert",
         holds: |case| case.revert().boxed_local(),
         uses: &["ExecuteRequest.follow_up", "ExecuteRequest.stored"],
+    },
+    Guarantee {
+        name: "charts",
+        holds: |case| case.charts().boxed_local(),
+        uses: &["DeploymentService/GetChartFacts"],
     },
     Guarantee { name: "masking", holds: |case| case.masking().boxed_local(), uses: &[] },
     Guarantee { name: "permissions", holds: |case| case.permissions().boxed_local(), uses: &[] },
@@ -240,6 +245,30 @@ impl Case<'_> {
         self.expect(&[("app", Some("1"))]).await;
     }
 
+    /// An upgrade keeps the values and the generated password of a chart.
+    async fn charts(&self) {
+        let order = |version: &str, values: &str| {
+            let name = format!("{}-password", self.name);
+            let old = format!("(lookup `v1` `ConfigMap` .Release.Namespace `{name}`)");
+            let password = format!("{{{{ dig `data` `v` (randAlpha 20) {old} }}}}");
+            let app = format!("{version} {{{{ .Values.mode }}}}");
+
+            let templates = [self.deploy(&password, &["password"]), self.deploy(&app, &["app"])];
+            let manifests = templates.into_iter().map(|order| order.manifests).collect();
+            let chart_values = Some(values.to_owned());
+            Order { name: self.name.clone(), manifests, chart_values, ..Order::default() }
+        };
+
+        succeeded(self.caller.send(&order("1", "mode: own")).await);
+        let password = self.value_on(&self.fixture.east, "password").await.unwrap();
+        succeeded(self.caller.send(&order("2", "")).await);
+        let of_stranger = Order { chart_values: Some(String::new()), ..self.deploy("3", &["app"]) };
+        failed(self.stranger.send(&of_stranger).await);
+
+        assert_eq!(self.value_on(&self.fixture.east, "password").await.unwrap(), password);
+        self.expect(&[("app", Some("2 own"))]).await;
+    }
+
     async fn masking(&self) {
         let secret = |name: &str, password: &str| {
             let metadata = json!({"name": format!("{}-{name}", self.name)});
@@ -322,7 +351,9 @@ fn every_rpc_and_part_has_a_row() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_guarantee_holds_through_each_interface() {
     let fixture = &AuthFixture::new().await;
-    let planner = &fixture.start(Program::Planner.prepare()).await;
+    let tools = Toolbox::get(&[Tool::Helm]).await.unwrap();
+    let planner = Program::Planner.prepare().arg("--helm").arg(tools.path(Tool::Helm).unwrap());
+    let planner = &fixture.start(planner).await;
     let executor = Program::Executor.prepare().arg("--planner").arg(planner.url());
     let executor = &fixture.start(fixture.storing(executor)).await;
     let member = fixture.tenant("member", &["deploy", "undeploy", "compare", "get"], &[]).await;

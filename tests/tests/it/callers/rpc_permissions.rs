@@ -6,9 +6,10 @@ use prost::Message;
 use prost_reflect::DescriptorPool;
 use switchyard_proto::v1::{
     AbortRolloutRequest, CancelRunRequest, DeployRequest, DeploymentFilter, ExecuteRequest,
-    GetClusterRequest, GetRequestRequest, GetRevisionRequest, GetRunRequest, GetStageDiffRequest,
-    ListDeploymentsRequest, ListRunsRequest, NamedDeployment, StartRolloutRequest, StoredPlan,
-    StoredRevision, Verdict, WatchRunRequest, execute_request::Part,
+    GetChartFactsRequest, GetClusterRequest, GetRequestRequest, GetRevisionRequest, GetRunRequest,
+    GetStageDiffRequest, ListDeploymentsRequest, ListRunsRequest, NamedDeployment,
+    StartRolloutRequest, StoredPlan, StoredRevision, Verdict, WatchRunRequest,
+    execute_request::Part,
 };
 use switchyard_tests::{
     client,
@@ -200,6 +201,13 @@ const ROWS: &[Row] = &[
         others: Denied,
     },
     Row {
+        methods: &["switchyard.v1.DeploymentService/GetChartFacts"],
+        ask: Ask::ChartFacts,
+        east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
+        west: &[(AUDITOR, Allowed)],
+        others: Denied,
+    },
+    Row {
         methods: &["switchyard.v1.DeploymentService/GetCluster"],
         ask: Ask::Cluster,
         east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
@@ -310,6 +318,7 @@ enum Ask {
     Rollout,
     Deployments,
     Cluster,
+    ChartFacts,
     StageDiff,
     Watch,
     Get,
@@ -375,6 +384,11 @@ impl Ask {
                     ..Default::default()
                 };
                 ListDeploymentsRequest { filter: Some(filter), ..Default::default() }
+                    .encode_to_vec()
+            }
+            Self::ChartFacts => {
+                let name = "none".into();
+                GetChartFactsRequest { cluster: cluster.into(), name, ..Default::default() }
                     .encode_to_vec()
             }
             Self::Cluster => {

@@ -3,14 +3,13 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     chart::{Chart, Host, Registry, widget_crd},
-    fault::{Canned, Fault, Gate, Rule, Seen},
+    fault::{Canned, Fault, Rule, Seen},
     harness::{
         clusters::cluster_with_controllers,
         manifests::config_map,
         objects::{object, path, with},
         team::Team,
         user::User,
-        wait::eventually,
     },
     sandbox::{Sandbox, Tool, certs::Authority},
 };
@@ -185,7 +184,7 @@ async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
     assert!(!ours.ends(0, &[]).out.contains("canary") && !ours.err.contains("canary"));
     assert_eq!(team.find("ConfigMap", "seen").await.unwrap()["data"]["values"], theirs);
     let arguments = std::fs::read_to_string(team.user.folder.path().join("arguments")).unwrap();
-    assert!(arguments.contains("template") && !arguments.contains("canary"), "{arguments}");
+    assert!(arguments.contains("--set-file") && !arguments.contains("canary"), "{arguments}");
 }
 
 #[tokio::test]
@@ -331,7 +330,7 @@ async fn release_is_taken_over(helm: Tool) {
     team.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["--from-helm"]);
     team.run("deploy --dry-run --chart chart --from-helm")
         .await
-        .notes(&["become left-overs", "/dropped"]);
+        .ends(4, &["/dropped", "1 left over"]);
     assert!(
         team.find("ConfigMap", "dropped").await.unwrap()["metadata"]["labels"]
             ["design.meshery.io/id"]
@@ -376,26 +375,22 @@ async fn release_is_taken_over(helm: Tool) {
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn takeover_after_a_question_deletes_nothing_that_its_preview_lacks() {
-    // With one object that stays, the adoption leaves the run without any token.
-    for staying in [1, 2] {
-        let team = Team::new("from-helm-asked").await.with_helm(Tool::Helm).await;
-        let stays: String =
-            (0..staying).map(|ix| config_map(&format!("stays-{ix}"), "1")).collect();
-        let dropped = config_map("dropped", "1");
-        team.user.chart(&[("templates/stays.yaml", &stays), ("templates/dropped.yaml", &dropped)]);
-        team.given("helm install $ID chart").await;
-        team.user.chart(&[("templates/dropped.yaml", "")]);
+async fn takeover_after_a_question_deletes_what_its_preview_has_shown() {
+    let team = Team::new("from-helm-asked").await.with_helm(Tool::Helm).await;
+    let stays = config_map("stays", "1");
+    let dropped = config_map("dropped", "1");
+    team.user.chart(&[("templates/stays.yaml", &stays), ("templates/dropped.yaml", &dropped)]);
+    team.given("helm install $ID chart").await;
+    team.user.chart(&[("templates/dropped.yaml", "")]);
 
-        let line = format!("switchyard deploy {} --chart chart --from-helm --prune", team.id);
-        let mut asking = team.user.on_terminal(&line).await;
-        assert!(asking.until("[y/N]").await.contains("this run prunes nothing"));
-        asking.types("y\n").await;
-        asking.end().await.ends(0, &["left over", "is taken over"]);
+    let line = format!("switchyard deploy {} --chart chart --from-helm --prune", team.id);
+    let mut asking = team.user.on_terminal(&line).await;
+    assert!(asking.until("[y/N]").await.contains("1 to DELETE"));
+    assert!(team.mode("dropped").await.is_some());
+    asking.types("y\n").await;
+    asking.end().await.ends(0, &["1 deleted", "is taken over"]);
 
-        assert!(team.mode("dropped").await.is_some());
-        team.run("deploy -y --chart chart --prune").await.ends(0, &["1 deleted"]);
-    }
+    assert_eq!(team.mode("dropped").await, None);
 }
 
 #[tokio::test]
@@ -474,46 +469,6 @@ async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
     for lease in seen.iter().filter(|seen| seen.is_about_a_lock()) {
         assert!(seen.iter().any(|seen| seen.is_write() && seen.path == lease.path), "{lease:?}");
     }
-}
-
-#[tokio::test]
-async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_is_not_installed() {
-    let team = Team::scripted("chart-render-ahead").await.with_helm(Tool::Helm).await;
-    team.user.chart(&[("templates/web.yaml", WEB)]);
-    // Its upgrades have no objects.
-    team.user.write(
-        "noting",
-        "#!/bin/sh\ncase $* in *--is-upgrade*) exec touch began; esac\nexec helm \"$@\"\n",
-    );
-    let line = format!(
-        "chmod +x noting; switchyard deploy --dry-run --chart chart --helm ./noting --name {}",
-        team.id
-    );
-    let proxy = team.use_new_proxy().await;
-    let gate = Gate::shut();
-    let began = team.user.folder.path().join("began");
-    proxy.add(Rule::get("/replicationcontrollers", Fault::Hold(gate.clone())));
-    let (output, ()) = tokio::join!(team.user.run(&line), async {
-        eventually("helm to begin", async || began.exists()).await;
-        gate.open();
-    });
-    output.ends(0, &["1 to create"]);
-
-    std::fs::remove_file(&began).unwrap();
-    let kubeconfig = std::fs::read_to_string(team.user.folder.path().join(".kube/config")).unwrap();
-    let (start, token) = kubeconfig.trim_end().rsplit_once("token: ").unwrap();
-    let version = "client.authentication.k8s.io/v1";
-    let credential =
-        json!({"apiVersion": version, "kind": "ExecCredential", "status": {"token": token}});
-    let exec = json!({
-        "apiVersion": version,
-        "command": "echo",
-        "args": [credential.to_string()],
-        "interactiveMode": "Never",
-    });
-    team.user.write(".kube/config", &format!("{start}exec: {exec}\n"));
-    team.user.run(&line).await.ends(0, &["1 to create"]);
-    assert!(!began.exists());
 }
 
 #[tokio::test]

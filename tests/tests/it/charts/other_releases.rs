@@ -142,8 +142,7 @@ async fn takeover_keeps_the_release_as_a_revision(helm: Tool) {
 
     team.run(&format!("{DEPLOY} --from-helm --set mode=b --prune"))
         .await
-        .ends(0, &["1 deleted"])
-        .notes(&["/extra"]);
+        .ends(0, &["1 deleted", "/extra"]);
 
     assert!(team.find("Secret", "login").await.unwrap()["data"]["old"].is_null());
     team.run("history")

@@ -4,9 +4,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::{Value, json};
+use switchyard_proto::v1;
 use switchyard_tests::{
     harness::{
         api::ClusterApi,
+        chart_server::{ChartRequest, ChartServer},
         control_planes::heavy,
         controllers::end_job,
         objects::{text, with},
@@ -159,6 +161,33 @@ async fn seen(cluster: &Cluster, namespace: &str) -> (BTreeMap<String, String>, 
     (objects.iter().map(version).collect(), order)
 }
 
+/// Returns the steps of [`compare`] as requests of Deploy.
+fn requests_of_deploy(user: &User, namespace: &str) -> [v1::DeployRequest; 6] {
+    let mut request = ChartRequest::new(user, "shop", namespace, &["ours"]);
+    let without_chart = |operation: v1::Operation| {
+        let plan = request.for_plan();
+        let plan = v1::PlanRequest { design: None, operation: operation.into(), ..plan };
+        v1::DeployRequest { plan: Some(plan), ..Default::default() }
+    };
+    let [test, undeploy] = [v1::Operation::Test, v1::Operation::Undeploy].map(without_chart);
+
+    let deployment = v1::NamedDeployment {
+        name: "shop".into(),
+        namespace: namespace.into(),
+        clusters: vec!["ours".into()],
+        revision: 1,
+        ..Default::default()
+    };
+    let prune = v1::Prune::Delete.into();
+    let stored = v1::StoredPlan { deployment: Some(deployment), prune, ..Default::default() };
+    let rollback = v1::DeployRequest { rollback: Some(stored), ..Default::default() };
+
+    request.options.prune = prune;
+    request.options.create_namespaces = true;
+    let version = |number: u8| request.with_values(&format!("version: {number}")).for_deploy();
+    [version(1), version(2), version(3), rollback, test, undeploy]
+}
+
 async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seeds: Vec<u64>) {
     for seed in seeds {
         let user = User::new(&control_plane.kubeconfig().to_string());
@@ -169,6 +198,9 @@ async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], se
         let mut first = String::new();
         let place = format!("--name shop -n {namespace} --context ours");
         let deploy = "deploy -y --prune --chart chart";
+        let of_deploy = format!("{namespace}-deploy");
+        let server = ChartServer::start(&user).await;
+        let mut requests = requests_of_deploy(&user, &of_deploy).into_iter();
         for (helm, switchyard, succeeds) in [
             (
                 "install shop chart --create-namespace --set version=1",
@@ -206,6 +238,11 @@ async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], se
             let expected = seen(theirs, &namespace).await;
             assert!(expected.1.len() >= 5, "{expected:?}");
             assert_eq!(seen(ours, &namespace).await, expected, "{told}");
+
+            let summary = server.client.deploy(requests.next().unwrap()).await.unwrap().summary;
+            assert_eq!(summary.verdict() == v1::Verdict::Succeeded, succeeds, "{told}{summary:?}");
+            assert_eq!(seen(ours, &of_deploy).await, expected, "through Deploy: {told}");
+
             if first.is_empty() {
                 first =
                     by_us.out.lines().find_map(|line| line.strip_prefix("run ")).unwrap().into();

@@ -1,11 +1,21 @@
 //! Random charts that depend on their history go through random lives, with helm on one cluster and
-//! with the command on another. After each step, both clusters have to have the same objects.
+//! with the command and Deploy on another. After each step, all three must have the same objects.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use switchyard_proto::v1::{
+    ChartInput, DeployRequest, OnFailure, Operation, PlanRequest, Prune, Verdict,
+};
 use switchyard_tests::{
-    harness::{control_planes::heavy, objects::text, random::Rng, seeds::seeds, user::User},
+    harness::{
+        chart_server::{ChartRequest, ChartServer},
+        control_planes::heavy,
+        objects::text,
+        random::Rng,
+        seeds::seeds,
+        user::User,
+    },
     sandbox::{Cluster, ControlPlane, Tool},
 };
 
@@ -21,6 +31,8 @@ const DEPLOY: &str = "deploy shop -y --prune --chart chart";
 struct Step {
     helm: String,
     switchyard: String,
+    /// The values for Deploy; `None` undeploys.
+    values: Option<ChartInput>,
     /// The event of a hook that fails in this version of the chart.
     failing_hook: Option<&'static str>,
     /// Whether this version has an object of another release.
@@ -28,10 +40,11 @@ struct Step {
 }
 
 impl Step {
-    fn new(helm: &str, switchyard: &str) -> Self {
+    fn new(helm: &str, switchyard: &str, values: Option<ChartInput>) -> Self {
         Self {
             helm: helm.into(),
             switchyard: switchyard.into(),
+            values,
             failing_hook: None,
             is_contested: false,
         }
@@ -39,6 +52,22 @@ impl Step {
 
     fn succeeds(&self) -> bool {
         self.failing_hook.is_none() && !self.is_contested
+    }
+
+    fn request(&self, user: &User, namespace: &str) -> DeployRequest {
+        let mut request = ChartRequest::new(user, "shop", namespace, &["ours"]);
+        let Some(values) = self.values.clone() else {
+            request.plan.set_operation(Operation::Undeploy);
+            let plan = PlanRequest { design: None, ..request.for_plan() };
+            return DeployRequest { plan: Some(plan), ..Default::default() };
+        };
+
+        request.chart = ChartInput { archive: request.chart.archive, ..values };
+        request.options.set_prune(Prune::Delete);
+        if self.is_contested {
+            request.options.set_on_failure(OnFailure::RollBack);
+        }
+        request.for_deploy()
     }
 }
 
@@ -73,11 +102,17 @@ fn templates(rng: &mut Rng) -> Vec<String> {
     templates
 }
 
+fn with_values(document: &str) -> ChartInput {
+    ChartInput { values: vec![document.into()], ..Default::default() }
+}
+
 fn life(rng: &mut Rng) -> Vec<Step> {
     let mut steps = Vec::new();
     let install = |flags: &str| {
         let values = "--set mode=installed,claim=true";
-        Step::new(&format!("install shop chart {values} {flags}"), &format!("{DEPLOY} {values}"))
+        let of_deploy = with_values("{mode: installed, claim: true}");
+        let helm = format!("install shop chart {values} {flags}");
+        Step::new(&helm, &format!("{DEPLOY} {values}"), Some(of_deploy))
     };
     if rng.percent(60) {
         steps.push(Step {
@@ -88,24 +123,26 @@ fn life(rng: &mut Rng) -> Vec<Step> {
     steps.push(install(if steps.is_empty() { "" } else { "--replace" }));
     for number in 0..3 {
         let set = format!("--set mode=m{number}");
-        let (theirs, ours) = match rng.below(4) {
-            0 => (String::new(), "--reuse-values".to_owned()),
-            1 => ("--reset-values".to_owned(), "--reset-values".to_owned()),
-            2 => (format!("--reuse-values {set}"), format!("--reuse-values {set}")),
-            _ => (set.clone(), set),
+        let given = with_values(&format!("mode: m{number}"));
+        let (flags, values) = match rng.below(4) {
+            0 => (String::new(), ChartInput::default()),
+            1 => ("--reset-values".into(), ChartInput { reset_values: true, ..Default::default() }),
+            2 => (format!("--reuse-values {set}"), ChartInput { reuse_values: true, ..given }),
+            _ => (set, given),
         };
-        let upgrade =
-            Step::new(&format!("upgrade shop chart {theirs}"), &format!("{DEPLOY} {ours}"));
+        let helm = format!("upgrade shop chart {flags}");
+        let upgrade = Step::new(&helm, &format!("{DEPLOY} {flags}"), Some(values));
         // Helm would uninstall only the objects of a failed version, and forget those that it
         // lacks.
         let fails = number < 2 && rng.percent(35);
         steps.push(Step { failing_hook: fails.then_some("pre-upgrade"), ..upgrade });
     }
     if rng.percent(60) {
-        let upgrade = Step::new("upgrade shop chart", &format!("{DEPLOY} --reuse-values --atomic"));
+        let line = format!("{DEPLOY} --reuse-values --atomic");
+        let upgrade = Step::new("upgrade shop chart", &line, Some(ChartInput::default()));
         steps.push(Step { is_contested: true, ..upgrade });
     }
-    steps.push(Step::new("uninstall shop", "undeploy shop -y"));
+    steps.push(Step::new("uninstall shop", "undeploy shop -y", None));
     steps
 }
 
@@ -156,7 +193,10 @@ async fn live(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seed:
     let steps = life(&mut rng);
     let namespace = format!("life-{seed}");
     user.chart(&[("templates/all.yaml", &config_map("contested", "", r#""theirs""#))]);
-    for context in ["theirs", "ours"] {
+    let of_deploy = format!("{namespace}-deploy");
+    let server = ChartServer::start(&user).await;
+    for (context, namespace) in [("theirs", &namespace), ("ours", &namespace), ("ours", &of_deploy)]
+    {
         user.run(&format!(
             "helm install other chart -n {namespace} --create-namespace --kube-context {context}"
         ))
@@ -179,7 +219,12 @@ async fn live(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seed:
             (step.succeeds(), if step.succeeds() { 0 } else { 4 }),
             "{told}"
         );
-        assert_eq!(objects(ours, &namespace).await, objects(theirs, &namespace).await, "{told}");
+        let expected = objects(theirs, &namespace).await;
+        assert_eq!(objects(ours, &namespace).await, expected, "{told}");
+
+        let summary = server.client.deploy(step.request(&user, &of_deploy)).await.unwrap().summary;
+        assert_eq!(summary.verdict() == Verdict::Succeeded, step.succeeds(), "{told}{summary:?}");
+        assert_eq!(objects(ours, &of_deploy).await, expected, "through Deploy: {told}");
     }
     assert_eq!(objects(ours, &namespace).await["contested"][0], "theirs");
 }

@@ -107,7 +107,7 @@ async fn chart_sees_what_it_sees_without_a_server_with_helm_3() {
     chart_sees_what_it_sees_without_a_server(Tool::Helm3).await;
 }
 
-async fn lookup_needs_an_own_context_of_the_same_cluster(helm: Tool) {
+async fn lookup_reads_the_cluster_of_the_executor(helm: Tool) {
     let team = Team::scripted("looked-up").await.with_helm(helm).await;
     // No file of the chart has the name of the function.
     let hidden = "{{ tpl (.Files.Get `password` | replace `hidden` (print `look` `up`)) . }}";
@@ -121,35 +121,29 @@ async fn lookup_needs_an_own_context_of_the_same_cluster(helm: Tool) {
     let remote = Remote::of(team).await;
     let team = &remote.team;
 
-    let advice = ["`lookup`", "your own context east"];
-    remote.run(DEPLOY).await.ends(3, &[]).notes(&advice);
-    assert_eq!(team.find("Secret", "password").await, None);
-    remote.run_with("theirs", DEPLOY).await.ends(0, &["1 created"]);
+    remote.run(DEPLOY).await.ends(0, &["1 created"]);
     let password = team.find("Secret", "password").await;
 
-    let elsewhere = remote.run_with("other", DEPLOY).await;
-    elsewhere.ends(3, &[]).notes(&advice).notes(&["same API server"]);
-    // The proxy has another address, but the record of the deployment proves its cluster.
-    let _proxy = team.use_new_proxy().await;
-    remote.run_with(".kube/config", DEPLOY).await.ends(0, &["1 unchanged"]);
+    // The user's own context with this name is another cluster, which has no such Secret.
+    remote.run_with("other", DEPLOY).await.ends(0, &["1 unchanged"]);
     assert_eq!(team.find("Secret", "password").await, password);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn lookup_needs_an_own_context_of_the_same_cluster_with_helm_4() {
-    lookup_needs_an_own_context_of_the_same_cluster(Tool::Helm).await;
+async fn lookup_reads_the_cluster_of_the_executor_with_helm_4() {
+    lookup_reads_the_cluster_of_the_executor(Tool::Helm).await;
 }
 
 #[tokio::test]
 #[cfg_attr(not(long), ignore = "long")]
-async fn lookup_needs_an_own_context_of_the_same_cluster_with_helm_3() {
-    lookup_needs_an_own_context_of_the_same_cluster(Tool::Helm3).await;
+async fn lookup_reads_the_cluster_of_the_executor_with_helm_3() {
+    lookup_reads_the_cluster_of_the_executor(Tool::Helm3).await;
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn release_of_helm_is_refused_unless_an_own_context_takes_it_over() {
+async fn release_of_helm_is_refused_unless_it_is_taken_over() {
     let team = Team::new("served-release").await.with_helm(Tool::Helm).await;
     let invalid = config_map("invalid", "a") + "  not a key: a";
     team.user.chart(&[
@@ -167,15 +161,17 @@ async fn release_of_helm_is_refused_unless_an_own_context_takes_it_over() {
     for arguments in [DEPLOY, "diff --chart chart", "undeploy -y --chart chart"] {
         remote.run(arguments).await.ends(3, &[]).notes(&["is a Helm release"]);
     }
-    remote.run(&format!("{DEPLOY} --fleet fleet.yaml")).await.ends(3, &["is a Helm release"]);
+    remote
+        .run(&format!("{DEPLOY} --fleet fleet.yaml"))
+        .await
+        .ends(3, &[])
+        .notes(&["is a Helm release"]);
     let takeover = format!("{DEPLOY} --from-helm --reuse-values");
-    remote.run(&takeover).await.ends(3, &[]).notes(&["--from-helm needs your own context"]);
-
-    remote.run_with("theirs", &format!("{takeover} --set invalid=true")).await.ends(4, &[]);
+    remote.run(&format!("{takeover} --set invalid=true")).await.ends(4, &[]);
     remote.run("undeploy -y").await.ends(3, &[]).notes(&["helm uninstall"]);
     assert_eq!((team.mode("data").await.unwrap(), team.mode("wipe").await), ("mine".into(), None));
 
-    remote.run_with("theirs", &takeover).await.ends(0, &[]).notes(&["is taken over"]);
+    remote.run(&takeover).await.ends(0, &[]).notes(&["is taken over"]);
     remote.run("diff --chart chart --reuse-values").await.ends(0, &["nothing to change"]);
     remote.run("undeploy -y").await.ends(0, &[]);
     assert_eq!(team.mode("data").await, None);

@@ -84,7 +84,7 @@ impl ScriptedExecutor {
             match part.kind() {
                 PlanPartKind::Header => header.merge(&*part.bytes).unwrap(),
                 PlanPartKind::Step => step.merge(&*part.bytes).unwrap(),
-                PlanPartKind::Trailer | PlanPartKind::Unspecified => break,
+                PlanPartKind::Source | PlanPartKind::Trailer | PlanPartKind::Unspecified => break,
             }
         }
 

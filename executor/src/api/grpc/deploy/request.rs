@@ -11,6 +11,7 @@ use switchyard_proto::{
 use switchyard_service::status::request_too_new;
 use tonic::Status;
 
+use super::chart::ChartTargets;
 use crate::{
     api::grpc::{access, refuse},
     engine::{intake, request_id},
@@ -28,7 +29,7 @@ pub(super) struct CheckedRequest {
 
 /// What a request asks for.
 pub(super) enum Operation {
-    Plan(PlanOperation),
+    Plan(Box<PlanOperation>),
     /// The part that names a stored plan to Execute.
     Stored(Box<Part>),
 }
@@ -40,6 +41,8 @@ pub(super) struct PlanOperation {
     pub(super) dry_run: bool,
     /// Empty if the request has no id.
     pub(super) digest: RequestDigest,
+    /// `None` unless the design is a chart.
+    pub(super) chart: Option<ChartTargets>,
 }
 
 /// The field of a `PlanRequest` that Deploy needs. Decoding all of it could take many times the
@@ -80,12 +83,13 @@ impl CheckedRequest {
         let operation = match (request.plan, rollback, repair, follow_up) {
             (Some(plan), None, None, None) => {
                 let mut operation = PlanOperation::of(&plan, without_revisions)?;
+                operation.chart = ChartTargets::of(&plan, &sources)?;
                 if !start.request_id.is_empty() {
                     let content = request_digest("switchyard.v1.PlanRequest", &operation.plan);
                     let sources = sources.iter().map(|(name, source)| (name, source));
                     operation.digest = request_id::digest(&content, sources);
                 }
-                Operation::Plan(operation)
+                Operation::Plan(Box::new(operation))
             }
             (None, Some(rollback), None, None) => {
                 stored(v1::StoredPlan { is_rollback: Some(true), ..rollback }, without_revisions)
@@ -138,6 +142,7 @@ impl PlanOperation {
             plan: [&plan[..], &addition.encode_to_vec()].concat().into(),
             dry_run: choices.dry_run,
             digest: RequestDigest::default(),
+            chart: None,
         })
     }
 }

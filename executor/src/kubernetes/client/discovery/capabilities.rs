@@ -2,6 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use http::StatusCode;
+use serde_json::Value;
+use switchyard_proto::v1::KubeVersion;
+use switchyard_service::status::capped;
 use tokio::time::Instant;
 
 use super::aggregated::{self, CORE, NAMED};
@@ -25,6 +29,26 @@ pub(crate) async fn read(cluster: &Connection, deadline: Instant) -> Result<Serv
         aggregated::read(cluster, NAMED, deadline)
     )?;
     Ok(served_by(core.into_iter().chain(named)))
+}
+
+/// Returns the version with `major` and `minor`, to which some providers append a `+`.
+pub(crate) async fn version(
+    cluster: &Connection,
+    deadline: Instant,
+) -> Result<KubeVersion, ReadError> {
+    let reply = super::get(cluster, "/version", None, "", deadline).await?;
+    if reply.status != StatusCode::OK {
+        return Err(ReadError::Discovery(reply.status));
+    }
+
+    let document: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    let field = |name: &str| document[name].as_str().map(|text| capped(text, 256));
+    Ok(KubeVersion {
+        git_version: field("gitVersion")
+            .ok_or(ReadError::UnexpectedDocument { expected: "a version" })?,
+        major: field("major").unwrap_or_default(),
+        minor: field("minor").unwrap_or_default(),
+    })
 }
 
 fn served_by(groups: impl Iterator<Item = ApiGroupDiscovery>) -> ServedApis {

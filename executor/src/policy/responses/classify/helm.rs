@@ -19,7 +19,7 @@ pub(crate) fn helm_failed(
         helm::Error::Stopped => Reason::Cancelled,
         _ => reason,
     };
-    Failure::new(reason, format!("{what}: {}", error.render(secrets)))
+    Failure::new(reason, format!("{what}: {}", helm::describe(error, secrets)))
 }
 
 /// Describes the object in the way, if helm reports that an object of the chart exists and does not

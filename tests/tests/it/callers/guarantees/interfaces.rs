@@ -10,6 +10,7 @@ use switchyard_proto::v1::{
     deploy_response::Part as OfDeploy, execute_request::Part, execute_response::Event,
 };
 use switchyard_tests::{
+    chart::Archive,
     harness::user::User,
     programs::Running,
     sandbox::{Tool, Toolbox},
@@ -52,6 +53,8 @@ pub(super) struct Order {
     pub(super) name: String,
     /// `None` undeploys by name.
     pub(super) manifests: Option<String>,
+    /// If it is set, `manifests` is the template of a chart, and these are its values.
+    pub(super) chart_values: Option<String>,
     pub(super) is_preview: bool,
     pub(super) prunes: bool,
     pub(super) prune_at_most: u32,
@@ -136,7 +139,10 @@ impl Caller<'_> {
 
     /// Passes on whatever parts of the plan the caller understands.
     async fn relay(&self, order: &Order) -> Answer {
-        let mut parts: Vec<ExecuteRequest> = self.plan(order).await;
+        let mut parts: Vec<ExecuteRequest> = match self.plan(order).await {
+            Ok(parts) => parts,
+            Err(text) => return Answer { text, ..Answer::default() },
+        };
         // The stages are the first message, and no part of the plan.
         parts.drain(..usize::from(order.has_stages));
         let hold = match (&order.approved, self.interface) {
@@ -160,7 +166,7 @@ impl Caller<'_> {
 
     /// Starts the rollout of an order with stages, and waits until it waits for its approval.
     pub(super) async fn roll_out(&self, order: &Order) {
-        let parts: Vec<StartRolloutRequest> = self.plan(order).await;
+        let parts: Vec<StartRolloutRequest> = self.plan(order).await.unwrap();
         let started: Vec<v1::StartRolloutResponse> =
             self.call("RolloutService/StartRollout", parts).await.unwrap();
         self.until_it_awaits_approval(started[0].rollout.clone().unwrap().rollout_id).await;
@@ -183,7 +189,7 @@ impl Caller<'_> {
     pub(super) async fn go_back(&self, name: &str, first: &Answer, second: &Answer) -> Answer {
         let part = match self.interface {
             Interface::Command | Interface::CommandWithExecutor => {
-                return self.command(&format!("rollback {name} --yes"), "").await;
+                return self.command(&format!("rollback {name} --yes"), &Order::default()).await;
             }
             Interface::Grpcurl | Interface::Deploy => Part::FollowUp(v1::FollowUp {
                 run_id: second.run_id.clone(),
@@ -199,6 +205,7 @@ impl Caller<'_> {
     async fn command_for(&self, order: &Order) -> Answer {
         let verb = match &order.manifests {
             None => "undeploy",
+            Some(_) if order.chart_values.is_some() => "deploy --chart chart",
             Some(_) if order.is_preview => "diff -f app.yaml",
             Some(_) => "deploy -f app.yaml",
         };
@@ -217,12 +224,21 @@ impl Caller<'_> {
         if order.has_stages {
             line += " --fleet fleet.yaml";
         }
-        self.command(&line, order.manifests.as_deref().unwrap_or_default()).await
+        if order.chart_values.as_ref().is_some_and(|values| !values.is_empty()) {
+            line += " --values values.yaml";
+        }
+        self.command(&line, order).await
     }
 
-    async fn command(&self, line: &str, manifests: &str) -> Answer {
+    async fn command(&self, line: &str, order: &Order) -> Answer {
         let user = User::new(self.kubeconfig);
+        let manifests = order.manifests.as_deref().unwrap_or_default();
         user.write("app.yaml", manifests);
+        if let Some(values) = &order.chart_values {
+            user.install(Tool::Helm, "helm").await;
+            user.chart(&[("templates/app.yaml", manifests)]);
+            user.write("values.yaml", values);
+        }
         user.write("fleet.yaml", FLEET);
         user.write("token", self.token);
         let server = match self.interface {
@@ -243,9 +259,17 @@ impl Caller<'_> {
     }
 
     fn plan_request(&self, order: &Order) -> PlanRequest {
-        let design = match &order.manifests {
-            Some(text) => v1::design::Source::Document(text.clone()),
-            None => v1::design::Source::Files(v1::Files::default()),
+        let design = match (&order.manifests, &order.chart_values) {
+            (Some(text), Some(values)) => {
+                let chart = Archive::new("shop").unwrap().file_at("shop/templates/app.yaml", text);
+                v1::design::Source::Chart(v1::ChartInput {
+                    archive: chart.unwrap().bytes().unwrap(),
+                    values: vec![values.clone()],
+                    ..Default::default()
+                })
+            }
+            (Some(text), None) => v1::design::Source::Document(text.clone()),
+            (None, _) => v1::design::Source::Files(v1::Files::default()),
         };
         let fleet = v1::File { name: "fleet".into(), content: FLEET.into(), ..Default::default() };
         let operation =
@@ -276,13 +300,49 @@ impl Caller<'_> {
 
     /// Returns the responses of the planner as requests of the executor, whose fields have the same
     /// numbers.
-    async fn plan<Request: Message + Default>(&self, order: &Order) -> Vec<Request> {
-        let responses: Vec<PlanResponse> =
-            self.call("PlannerService/Plan", vec![self.plan_request(order)]).await.unwrap();
-        responses
-            .iter()
-            .map(|part| Request::decode(&*part.encode_to_vec()).unwrap_or_default())
-            .collect()
+    async fn plan<Request: Message + Default>(
+        &self,
+        order: &Order,
+    ) -> Result<Vec<Request>, String> {
+        let mut request = self.plan_request(order);
+        if order.chart_values.is_some() {
+            for cluster in CLUSTERS {
+                request.chart_facts.push(self.chart_facts(order, cluster).await?);
+            }
+        }
+
+        let responses: Vec<PlanResponse> = self.call("PlannerService/Plan", vec![request]).await?;
+        let parts = responses.iter().map(|part| Request::decode(&*part.encode_to_vec()));
+        Ok(parts.map(Result::unwrap_or_default).collect())
+    }
+
+    /// Returns the facts about a cluster, with the result of the only lookup that a chart makes.
+    async fn chart_facts(&self, order: &Order, cluster: &str) -> Result<v1::ChartFacts, String> {
+        let read = async |lookups| {
+            let request = v1::GetChartFactsRequest {
+                cluster: cluster.into(),
+                name: order.name.clone(),
+                namespace: self.namespace.into(),
+                lookups,
+                ..Default::default()
+            };
+            let mut responses: Vec<v1::GetChartFactsResponse> =
+                self.call("DeploymentService/GetChartFacts", vec![request]).await?;
+            Ok::<_, String>(responses.remove(0).facts.unwrap())
+        };
+
+        // An upgrade gets the results of the last revision's lookups without asking.
+        let mut facts = read(Vec::new()).await?;
+        if facts.last.is_none() {
+            let lookup = v1::ChartLookup {
+                api_version: "v1".into(),
+                kind: "ConfigMap".into(),
+                namespace: self.namespace.into(),
+                name: format!("{}-password", order.name),
+            };
+            facts.lookups = read(vec![lookup]).await?.lookups;
+        }
+        Ok(facts)
     }
 
     async fn run(&self, method: &str, parts: Vec<ExecuteRequest>) -> Answer {

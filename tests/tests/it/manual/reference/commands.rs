@@ -9,14 +9,13 @@ use super::{
 };
 
 /// Variables that are not those of a flag.
-const VARIABLES: [[&str; 2]; 6] = [
+const VARIABLES: [[&str; 2]; 5] = [
     ["`KUBECONFIG`", "The kubeconfig files, as for kubectl."],
     [
         "`HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`",
         "The proxy for clusters whose kubeconfig names none.",
     ],
     ["`XDG_STATE_HOME`", "The folder below which the store is, in place of `~/.local/state`."],
-    ["`HELM_DRIVER`", "Where `--from-helm` looks for the Helm release."],
     ["`NO_COLOR`, `COLUMNS`", "No colours; the width at which text wraps if there is no terminal."],
     ["`OTEL_*`", "Export the command as one [trace](../services/running.md)."],
 ];
