@@ -3,7 +3,7 @@
 use itertools::Itertools as _;
 use switchyard_proto::{
     PROJECT_LABEL,
-    v1::{Deployment, DeploymentState, ForeignChange, Health, ObjectStatus, Readiness},
+    v1::{Address, Deployment, DeploymentState, ForeignChange, Health, ObjectStatus, Readiness},
 };
 
 use super::{
@@ -60,6 +60,15 @@ pub(crate) fn object_state(object: &ObjectStatus) -> (u8, StateLabel) {
         (Health::Unknown | Health::Unspecified, _) => (2, "unknown", Tone::Idle),
     };
     (rank, StateLabel::new(text, tone))
+}
+
+/// Returns the URL of an address, or its host and port if it has no URL.
+pub(crate) fn address(Address { host, port, url, .. }: &Address) -> String {
+    match url.as_str() {
+        "" if host.contains(':') => format!("[{host}]:{port}"),
+        "" => format!("{host}:{port}"),
+        url => url.to_owned(),
+    }
 }
 
 /// Returns what is special about the revision at this position; may be empty.

@@ -9,7 +9,7 @@ use std::{
 use futures::{FutureExt as _, StreamExt as _, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use switchyard_proto::v1::{DeploymentState, Health, ObjectRef, Readiness};
+use switchyard_proto::v1::{Address, DeploymentState, Health, ObjectRef, Readiness};
 use switchyard_service::budget::Budget;
 use tokio::time::Instant;
 
@@ -29,7 +29,9 @@ use crate::{
     policy::{
         deletion::Live,
         deployment::{
-            Deployment, health,
+            Deployment,
+            addresses::{self, MOST_ADDRESSES},
+            health,
             objects::{CompressedObjectList, RecordedObject},
         },
         diff::owners::FieldOwner,
@@ -60,6 +62,7 @@ pub(crate) struct StatusReader<'a> {
 pub(crate) struct StatusReport {
     pub(crate) health: Health,
     pub(crate) objects: Vec<ObjectStatus>,
+    pub(crate) addresses: Vec<Address>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -75,6 +78,8 @@ pub(crate) struct ObjectStatus {
     /// The cause until it is masked, with the secrets of the object itself.
     note: Option<(Unmasked, Secrets)>,
     pub(crate) log: Option<FailureCause>,
+    /// Not masked yet.
+    addresses: Vec<Address>,
     /// The container whose log is still to be read.
     blamed: Option<Box<Blamed>>,
     /// Whether it counts for the health of the deployment.
@@ -200,7 +205,40 @@ impl StatusReader<'_> {
         {
             all.push(Health::Healthy);
         }
-        StatusReport { health: health::of_deployment(&all), objects, warnings }
+
+        let mut addresses = self.addresses(deployment, &objects).await;
+        if addresses.len() > MOST_ADDRESSES {
+            addresses.truncate(MOST_ADDRESSES);
+            warnings.push(format!("only the first {MOST_ADDRESSES} addresses are shown"));
+        }
+        StatusReport { health: health::of_deployment(&all), objects, addresses, warnings }
+    }
+
+    /// Returns the addresses of the objects. A host name may come from an encrypted value.
+    async fn addresses(&self, deployment: &Deployment, objects: &[ObjectStatus]) -> Vec<Address> {
+        let mut addresses = Vec::new();
+        for status in objects.iter().filter(|status| !status.left_over) {
+            let of_object = |address: &Address| Address {
+                object: Some(status.object.clone()),
+                ..address.clone()
+            };
+            addresses.extend(status.addresses.iter().map(of_object));
+        }
+        if addresses.is_empty() {
+            return addresses;
+        }
+
+        let values = revisions::secret_values(self.cluster, deployment, self.deadline).await;
+        let secrets = Secrets::of_encrypted(&values);
+        for Address { host, url, load_balancers, .. } in &mut addresses {
+            if secrets.mask_encrypted(url) != *url {
+                url.clear();
+            }
+            for name in load_balancers.iter_mut().chain([host]) {
+                *name = capped(&secrets.mask_encrypted(name));
+            }
+        }
+        addresses
     }
 
     /// Returns the objects of a kind, and why there may be more. `planned` is `None` if it is not
@@ -398,6 +436,7 @@ impl OfKind<'_> {
             changed_by,
             note: note.filter(|_| readiness != Readiness::Ready).map(|note| (note, secrets())),
             log: None,
+            addresses: addresses::of_object(&object),
             blamed,
             counts: !left_over,
             generation: object["metadata"]["generation"].as_u64().unwrap_or_default(),

@@ -151,6 +151,7 @@ impl Engine {
                 health: found.health.into(),
                 objects_left_out: u32::try_from(total - objects.len()).unwrap_or(u32::MAX),
                 objects,
+                addresses: found.addresses,
                 ..response.clone()
             });
         }

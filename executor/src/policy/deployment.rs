@@ -6,6 +6,7 @@
 
 pub(crate) mod acknowledged;
 pub(crate) mod adapter_components;
+pub(crate) mod addresses;
 pub(crate) mod health;
 mod identity;
 pub(crate) mod images;

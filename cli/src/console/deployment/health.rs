@@ -10,7 +10,7 @@ use crate::{
     output::html::page::{Live, Paged},
     view::{
         counts::counted,
-        deployment::{foreign_change, object_state},
+        deployment::{address, foreign_change, object_state},
         names::{LOG, object_label},
         states::StateLabel,
     },

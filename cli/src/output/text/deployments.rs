@@ -119,6 +119,10 @@ fn status_on_cluster(
         if !deployment.images.is_empty() {
             lines.push(paragraph("images: ", &deployment.images.join(", "), ""));
         }
+        for address in &response.addresses {
+            let object = object_label(address.object.as_ref());
+            lines.push(escape(&format!("address: {} ({object})", deployment::address(address))));
+        }
         lines.extend(objects_and_health(response, is_listed));
     } else if response.error.is_empty() {
         lines.push(format!(

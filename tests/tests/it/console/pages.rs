@@ -45,6 +45,33 @@ async fn deployment_shows_its_causes_its_drift_and_the_diff_of_its_revisions() {
 }
 
 #[tokio::test]
+async fn status_and_the_page_of_a_deployment_show_its_addresses() {
+    let cluster = Sandbox::shared().await.unwrap().east();
+    let (user, namespace) = User::of(cluster, "addresses").await;
+    user.write(
+        "app.yaml",
+        "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: \
+         {tls: [{hosts: [shop.example]}], rules: [{host: shop.example}]}}\n---\n\
+         {apiVersion: v1, kind: Service, metadata: {name: db}, spec: \
+         {type: LoadBalancer, ports: [{port: 5432}]}}\n",
+    );
+    user.run("switchyard deploy shop -f app.yaml --yes").await.ends(0, &[]);
+    let path = format!("/api/v1/namespaces/{namespace}/services/db/status");
+    let assigned = json!({"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.7"}]}}});
+    cluster.api().await.write("PATCH", &path, &assigned).await;
+
+    let status = user.run("switchyard status shop").await.out;
+    let of_service = format!("address: 192.0.2.7:5432 (Service {namespace}/db)");
+    assert!(status.contains(&of_service), "{status}");
+    assert!(status.contains("address: https://shop.example (Ingress"), "{status}");
+
+    let (_console, visitor) = visit(&user, &format!("-n {namespace}")).await;
+    let first = page_with(&visitor, "/", "shop").await;
+    let page = page_with(&visitor, &link(&first, "/deployment"), "192.0.2.7:5432").await;
+    assert_eq!(link(&page, "shop.example"), "https://shop.example");
+}
+
+#[tokio::test]
 async fn no_page_has_a_secret_value_or_the_markup_of_a_user() {
     let fixture = RolloutFixture::scripted("marked").await;
     let values = ["canary-of-the-first", "canary-of-the-second", "canary-of-the-third"];
