@@ -19,19 +19,22 @@ COPY ${TARGETARCH}/helm ${TARGETARCH}/kustomize ${TARGETARCH}/sops /usr/local/bi
 COPY ${TARGETARCH}/switchyard ${TARGETARCH}/entrypoint /usr/local/bin/
 ENTRYPOINT ["/usr/local/bin/entrypoint"]
 
-FROM ${SERVICE_BASE} AS planner
+# The layers that both services share.
+FROM ${SERVICE_BASE} AS service
 ARG TARGETARCH
-COPY ${TARGETARCH}/switchyard-planner /usr/local/bin/
+# The planner renders charts with helm, and the executor installs the charts that a model registry names.
+COPY ${TARGETARCH}/helm /usr/local/bin/
 # A number, so that Kubernetes can verify that it is not root.
 USER 65532:65532
+
+FROM service AS planner
+ARG TARGETARCH
+COPY ${TARGETARCH}/switchyard-planner /usr/local/bin/
 EXPOSE 7001
 ENTRYPOINT ["/usr/local/bin/switchyard-planner"]
 
-FROM ${SERVICE_BASE} AS executor
+FROM service AS executor
 ARG TARGETARCH
-# helm installs the charts that a model registry names.
-COPY ${TARGETARCH}/helm /usr/local/bin/
 COPY ${TARGETARCH}/switchyard-executor /usr/local/bin/
-USER 65532:65532
 EXPOSE 7002
 ENTRYPOINT ["/usr/local/bin/switchyard-executor"]

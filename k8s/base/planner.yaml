@@ -31,7 +31,7 @@ spec:
             - --listen=0.0.0.0:7001
             # networkpolicy.yaml restricts who may connect.
             - --insecure-listen
-            # Below the memory limit, which must also cover the program itself.
+            # Below the memory limit, which must also cover the program itself, helm and /tmp.
             - --max-held-bytes=896MiB
           ports:
             - name: grpc
@@ -49,7 +49,12 @@ spec:
               cpu: 100m
               memory: 64Mi
             limits:
-              memory: 1Gi
+              # Each running helm takes about 100 MiB.
+              memory: 2Gi
+          volumeMounts:
+            # Private files of helm. In memory, so the values of charts are never written to disk.
+            - name: tmp
+              mountPath: /tmp
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -57,6 +62,11 @@ spec:
             capabilities:
               drop:
                 - ALL
+      volumes:
+        - name: tmp
+          emptyDir:
+            medium: Memory
+            sizeLimit: 512Mi
 ---
 apiVersion: v1
 kind: Service

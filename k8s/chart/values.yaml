@@ -2,11 +2,13 @@
 planner:
   image: switchyard-planner:dev
   replicas: 1
-  # Memory for requests. It stays below the memory limit, which must also cover the program itself.
+  # Memory for requests. It stays below the memory limit, which must also cover the program itself, helm and /tmp.
   maxHeldBytes: 896MiB
   resources:
     requests: {cpu: 100m, memory: 64Mi}
-    limits: {memory: 1Gi}
+    limits: {memory: 2Gi}
+  # Whether the planner refuses Helm charts, so that no caller can make it run helm. A memory limit of 1Gi is then enough.
+  noCharts: false
   # Further variables, as in a container. Every flag has one, such as SWITCHYARD_LOG.
   env: []
   # These are explained under `executor`.

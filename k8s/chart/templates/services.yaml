@@ -22,7 +22,7 @@
 {{- range $key, $value := $own.podAnnotations }}
   {{- $_ := set $annotations $key $value }}
 {{- end }}
-{{- $volumes := dict "tmp" $isExecutor "tls" $tls "store" $store "clusters" $kubeconfig }}
+{{- $volumes := dict "tmp" true "tls" $tls "store" $store "clusters" $kubeconfig }}
 {{- $volumes = merge $volumes (dict "registry" $registry "registrations" $registration) }}
 {{- range $own.extraVolumes }}
   {{- if get $volumes .name }}
@@ -104,6 +104,9 @@ spec:
             - --listen=0.0.0.0:{{ $port }}
             {{- end }}
             - {{ print "--max-held-bytes=" $own.maxHeldBytes | quote }}
+            {{- if $own.noCharts }}
+            - --no-charts
+            {{- end }}
             {{- if $tls }}
             - --tls-cert=/etc/switchyard/tls/tls.crt
             - --tls-key=/etc/switchyard/tls/tls.key
@@ -198,11 +201,8 @@ spec:
           {{- end }}
           resources: {{ toJson $own.resources }}
           securityContext: {{ toJson $security }}
-          {{- if or $isExecutor $tls $registry $registration $own.extraVolumeMounts }}
           volumeMounts:
-            {{- if $isExecutor }}
             - {name: tmp, mountPath: /tmp}
-            {{- end }}
             {{- range $volume, $isUsed := dict "tls" $tls "store" $store "clusters" $kubeconfig "registry" $registry }}
             {{- if $isUsed }}
             - {name: {{ $volume }}, mountPath: /etc/switchyard/{{ $volume }}, readOnly: true}
@@ -214,13 +214,9 @@ spec:
             {{- range $own.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
-          {{- end }}
-      {{- if or $isExecutor $tls $registry $registration $own.extraVolumes }}
       volumes:
-        {{- if $isExecutor }}
-        # Private files of helm. In memory, so that its kubeconfig is never written to disk.
+        # Private files of helm. In memory, so that kubeconfigs and the values of charts are never written to disk.
         - {name: tmp, emptyDir: {medium: Memory, sizeLimit: 512Mi}}
-        {{- end }}
         {{- range $volume, $secret := dict "tls" $tls "store" $store "clusters" $kubeconfig }}
         {{- if $secret }}
         # The mode is 0440.
@@ -236,7 +232,6 @@ spec:
         {{- range $own.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
-      {{- end }}
 ---
 apiVersion: v1
 kind: Service

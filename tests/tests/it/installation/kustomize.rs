@@ -194,7 +194,7 @@ fn every_image_of_the_dockerfile_is_built_and_named_as_the_base_names_it() {
     let script = repository::read(".ci/images");
     let stages = dockerfile.lines().filter(|line| line.starts_with("FROM "));
     let targets: Vec<_> = stages.map(|line| line.split_once(" AS ").unwrap().1).collect();
-    assert_eq!(targets, ["command", "planner", "executor"]);
+    assert_eq!(targets, ["command", "service", "planner", "executor"]);
     assert!(script.contains(" command:switchyard ") && script.contains("${IMAGE_TAG:-dev}"));
     for name in ["planner", "executor"] {
         assert!(script.contains(&format!(" {name}:switchyard-{name}")));
