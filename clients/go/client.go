@@ -1,4 +1,4 @@
-// Package switchyard deploys designs and manifests to Kubernetes clusters through a Switchyard executor.
+// Package switchyard deploys designs, manifests and Helm charts to Kubernetes clusters through a Switchyard executor.
 //
 // [Client.Deploy] sends a request and follows its run to the end, also across lost connections. [Client.Watch] and [Client.Cancel] find a
 // request by its ID, and [Client.WatchRollout] follows a rollout. The package v1 contains the messages and the generated gRPC clients.

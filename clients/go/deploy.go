@@ -42,17 +42,34 @@ type Result struct {
 	Clusters map[string]*v1.RolloutCluster
 }
 
-// ReadRequest returns a request to deploy the design in a file to clusters, which are contexts of the executor. For a file of
-// manifests, also set Plan.Name.
+// ReadRequest returns a request to deploy a design, a file of manifests or a Helm chart to clusters, which are contexts of the executor.
+// For manifests and charts, also set Plan.Name.
+//
+// A chart is a folder with Chart.yaml, or an archive whose name ends in .tgz or .tar.gz. A folder is packed with the files that
+// `helm package` includes. Set the chart's values in Plan.Design.GetChart().
 func ReadRequest(path string, clusters ...string) (*v1.DeployRequest, error) {
+	design, err := readDesign(path)
+	if err != nil {
+		return nil, err
+	}
+	return &v1.DeployRequest{Plan: &v1.PlanRequest{Design: design, Clusters: clusters, Options: &v1.RunOptions{}}}, nil
+}
+
+func readDesign(path string) (*v1.Design, error) {
+	if isChart(path) {
+		archive, err := readChart(path)
+		if err != nil {
+			return nil, err
+		}
+		return &v1.Design{Source: &v1.Design_Chart{Chart: &v1.ChartInput{Archive: archive}}}, nil
+	}
+
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-
 	files := &v1.Files{Files: []*v1.File{{Name: path, Content: content}}}
-	design := &v1.Design{Source: &v1.Design_Files{Files: files}}
-	return &v1.DeployRequest{Plan: &v1.PlanRequest{Design: design, Clusters: clusters, Options: &v1.RunOptions{}}}, nil
+	return &v1.Design{Source: &v1.Design_Files{Files: files}}, nil
 }
 
 // Deploy sends a request, and passes each event of its run to onEvent, once and in order. onEvent may be nil. The request can deploy,

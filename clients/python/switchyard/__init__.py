@@ -1,4 +1,4 @@
-"""Deploys designs and manifests to Kubernetes clusters through a Switchyard executor.
+"""Deploys designs, manifests and Helm charts to Kubernetes clusters through a Switchyard executor.
 
 `Client.deploy` sends a request and follows its run to the end, also across lost connections. `Client.watch` and `Client.cancel` find a
 request by its ID, and `Client.watch_rollout` follows a rollout. The package `switchyard.v1` contains the messages and the generated stubs.

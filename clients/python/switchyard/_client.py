@@ -4,13 +4,13 @@ import ipaddress
 import os
 import re
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
 
 import grpc
 
-from switchyard import _rollout
+from switchyard import _chart, _rollout
 from switchyard._call import LONGEST_WAIT, AccessSource, Call, EventHandler, Stubs
 from switchyard._event import Diff, Result
 from switchyard._follow import Follower
@@ -36,13 +36,23 @@ _OPTIONS = [
 _EXPOSED_TOKEN = "the executor's address is plaintext and not loopback, so the token is not sent; use https://"
 
 
-def read_request(path: str | os.PathLike[str], clusters: Sequence[str]) -> DeployRequest:
-    """Returns a request to deploy the design in a file to clusters, which are contexts of the executor.
+def read_request(path: str | os.PathLike[str], clusters: Sequence[str], *, values: Mapping[str, object] | None = None) -> DeployRequest:
+    """Returns a request to deploy a design, a file of manifests or a Helm chart to clusters, which are contexts of the executor.
 
-    For a file of manifests, also set `plan.name`.
+    A chart is a folder with Chart.yaml, or an archive whose name ends in .tgz or .tar.gz. A folder is packed with the files that
+    `helm package` includes. `values` becomes the first document of `plan.design.chart.values`.
+
+    For manifests and charts, also set `plan.name`. Raises OSError if a file cannot be read, and ValueError if a chart cannot be packed.
     """
     request = DeployRequest()
-    request.plan.design.files.files.add(name=os.fspath(path), content=Path(path).read_bytes())
+    if _chart.is_chart(Path(path)):
+        request.plan.design.chart.archive = _chart.read_chart(Path(path))
+        if values is not None:
+            request.plan.design.chart.values.append(_chart.values_document(values))
+    elif values is None:
+        request.plan.design.files.files.add(name=os.fspath(path), content=Path(path).read_bytes())
+    else:
+        raise ValueError(f"{path} is not a chart, so it takes no values; pass a folder with Chart.yaml, or a .tgz file")
     request.plan.clusters.extend([clusters] if isinstance(clusters, str) else clusters)
     return request
 

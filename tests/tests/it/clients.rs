@@ -7,6 +7,7 @@ mod manual;
 mod meshery;
 mod older_protos;
 mod platform;
+mod take_over;
 
 use std::{
     process::{Command, ExitStatus},
