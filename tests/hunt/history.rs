@@ -326,7 +326,8 @@ impl Request {
         self.disturbance.as_ref().map(|disturbance| disturbance.event)
     }
 
-    /// Returns the wanted interface, or another one if the API has no such request.
+    /// Returns the wanted interface, or another one if the API has no such request. A chart goes
+    /// through Deploy, which reads the facts that Plan needs for it.
     fn closest_interface(&self, wanted: Interface) -> Interface {
         let is_chart = matches!(self.job.checkout.format, checkout::Format::Chart { .. });
         if !wanted.is_api() {
@@ -335,7 +336,7 @@ impl Request {
 
         match self.operation {
             _ if self.job.environment().is_some() => Interface::Command,
-            Operation::Deploy if is_chart => Interface::Command,
+            Operation::Deploy if is_chart => Interface::Deploy,
             _ => wanted,
         }
     }

@@ -5,13 +5,17 @@ mod messages;
 
 use std::{fs, pin::pin, time::Instant};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
     CancelRequestRequest, ClusterAccess, DeployRequest, ExecuteRequest, ExecuteResponse,
     ListDeploymentsRequest, PlanRequest, Start, deploy_response, execute_request, plan_response,
 };
-use switchyard_tests::client::{self, Client};
+use switchyard_tests::{
+    chart::Archive,
+    client::{self, Client},
+};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic_types::StatusExt as _;
@@ -20,7 +24,7 @@ use uuid::Uuid;
 use self::messages::{from_json, to_json};
 use super::{LONGEST_RUN, Mode, Signals, Stage};
 use crate::{
-    history::{Event, Interface, Operation, Request},
+    history::{Event, Interface, Operation, Request, checkout::Format},
     report::{Ending, Report},
 };
 
@@ -140,7 +144,26 @@ impl Call<'_> {
         let mut request = messages::plan_request(self.request, self.mode, self.stage.clusters());
         let mut jq = format!("jq -n '{request} | {wrapper}'");
 
-        if self.request.operation == Operation::Deploy {
+        let format = self.request.job.checkout.format;
+        if let (Operation::Deploy, Format::Chart { has_values }) = (self.request.operation, format)
+        {
+            let (folder, values) = self.stage.chart_paths(&self.request.job)?;
+            let home = self.stage.folder.path();
+            let mut fields = ".design.chart.archive = $chart".to_owned();
+            if has_values {
+                fields += " | .design.chart.values = [$values]";
+            }
+            jq = format!(
+                "jq -n --arg chart \"$(tar -czC {folder}/.. {} | base64 -w0)\" --rawfile values \
+                 {values} '{request} | {fields} | {wrapper}'",
+                self.request.job.name()
+            );
+
+            let archive = STANDARD.encode(Archive::of_folder(&home.join(folder))?);
+            let values = has_values.then(|| fs::read_to_string(home.join(values))).transpose()?;
+            request["design"]["chart"] =
+                json!({"archive": archive, "values": Vec::from_iter(values)});
+        } else if self.request.operation == Operation::Deploy {
             let file = self.stage.input_file(&self.request.job)?;
             jq = format!(
                 "jq -n --rawfile file {file} '{request} | .design.document = $file | {wrapper}'"

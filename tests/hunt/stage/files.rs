@@ -43,6 +43,12 @@ impl Stage<'_> {
         Ok(format!("{}/{}.yaml", self.write_checkout(job)?, job.name()))
     }
 
+    /// Writes the chart of a job, and returns the paths of its folder and of its values.
+    pub(super) fn chart_paths(&self, job: &Job) -> anyhow::Result<(String, String)> {
+        let folder = format!("{}/{}", self.write_checkout(job)?, job.name());
+        Ok((folder.clone(), format!("{folder}-values.yaml")))
+    }
+
     /// Returns the argument that lets the adapter receive credentials.
     pub(super) fn adapter_argument(&self) -> String {
         format!("--adapter-allow {}", self.world.adapter.address())
