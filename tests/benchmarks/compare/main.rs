@@ -31,6 +31,7 @@ mod lists;
 mod null;
 mod one_call;
 mod overrides;
+mod platform;
 mod project_growth;
 mod projects;
 mod records;
@@ -110,6 +111,8 @@ pub(crate) enum Named {
     Secrets(secrets::Args),
     /// Deploy beside Plan relayed into Execute and beside kubectl, and many callers beside one.
     Deploy(one_call::Args),
+    /// 1,000 small deployments of a chart and of its manifests through Deploy, beside helm.
+    Platform(platform::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
     Callers(callers::Args),
     /// Pages of ListRuns in a short and a long history, for each kind of caller and filter.
@@ -232,6 +235,11 @@ async fn run(args: Args) -> anyhow::Result<()> {
         let text = one_call::measure(deploy).await?;
         println!("{text}");
         return Ok(fs::write(out.join("deploy.md"), text)?);
+    }
+    if let Some(Named::Platform(platform)) = &args.named {
+        let text = platform::measure(platform).await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("platform.md"), text)?);
     }
     if let Some(Named::Console(console)) = &args.named {
         let text = console::measure(console).await?;
