@@ -18,7 +18,7 @@ use std::{
 };
 
 use rustix::process::{
-    Resource, Rlimit, Signal, getppid, prlimit, set_parent_process_death_signal,
+    Pid, Resource, Rlimit, Signal, getppid, prlimit, set_parent_process_death_signal,
 };
 use tokio::process::{Child, ChildStdin};
 
@@ -26,7 +26,7 @@ use super::{Ending, ProcessLimits};
 use crate::helm::pid;
 
 /// First argument of a process that is to become helm. The service's process id, the name of a
-/// signal, helm's path and helm's arguments follow.
+/// signal, the limits of memory and files, helm's path and helm's arguments follow.
 const ARGUMENT: &str = "become-helm";
 /// Path of the running program, even if its file has been replaced.
 const THIS_PROGRAM: &str = "/proc/self/exe";
@@ -44,7 +44,11 @@ pub(super) fn become_helm() -> Option<ExitCode> {
     let parent = arguments.next().and_then(|text| text.to_str()?.parse().ok());
     let is_killed = arguments.next().is_some_and(|name| name == Ending::Killed.signal_name());
     let signal = if is_killed { Signal::KILL } else { Signal::TERM };
+    let mut limit = || arguments.next().and_then(|text| text.to_str()?.parse().ok()).unwrap_or(0);
+    let memory = limit();
+    let file = limit();
     let program = arguments.next().unwrap_or_default();
+
     if let Err(error) = set_parent_process_death_signal(Some(signal)) {
         eprintln!("Error: cannot make helm end with the service: {error}");
         return Some(ExitCode::FAILURE);
@@ -53,7 +57,12 @@ pub(super) fn become_helm() -> Option<ExitCode> {
     if getppid().map(|pid| pid.as_raw_nonzero().get()) != parent {
         return Some(ExitCode::FAILURE);
     }
-    let error = Command::new(&program).args(arguments).exec();
+
+    // The limits come last. This program's allocator may have reserved more memory than helm gets,
+    // and the next allocation would then abort the process.
+    let mut helm = Command::new(&program);
+    helm.args(arguments);
+    let error = set_limits(None, memory, file).err().unwrap_or_else(|| helm.exec());
     eprintln!("Error: cannot run {}: {error}", Path::new(&program).display());
     Some(ExitCode::FAILURE)
 }
@@ -65,19 +74,28 @@ pub(in crate::helm) fn command(program: &Path, limits: ProcessLimits) -> tokio::
         tokio::process::Command::new(if has_guard { Path::new(THIS_PROGRAM) } else { program });
     if has_guard {
         command.arg(ARGUMENT).arg(std::process::id().to_string());
-        command.arg(limits.ending.signal_name()).arg(program);
+        command.arg(limits.ending.signal_name());
+        command.args([limits.memory, limits.file].map(|bytes| bytes.to_string())).arg(program);
     }
     command.stdin(Stdio::null()).process_group(0);
     command
 }
 
-/// Sets the limits of the process. Nothing has to be kept while it runs.
+/// Sets the limits of a process that does not set them itself. Nothing has to be kept.
 pub(in crate::helm) fn started(
     child: &mut Child,
-    ProcessLimits { memory, file, .. }: ProcessLimits,
+    limits: ProcessLimits,
 ) -> io::Result<Option<ChildStdin>> {
-    for (resource, most) in [(Resource::Data, memory), (Resource::Fsize, file)] {
-        prlimit(pid(child), resource, Rlimit { current: Some(most), maximum: Some(most) })?;
+    if !HAS_GUARD.load(Ordering::Relaxed) {
+        set_limits(pid(child), limits.memory, limits.file)?;
     }
     Ok(None)
+}
+
+/// `None` is this process.
+fn set_limits(process: Option<Pid>, memory: u64, file: u64) -> io::Result<()> {
+    for (resource, most) in [(Resource::Data, memory), (Resource::Fsize, file)] {
+        prlimit(process, resource, Rlimit { current: Some(most), maximum: Some(most) })?;
+    }
+    Ok(())
 }
