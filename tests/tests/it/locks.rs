@@ -13,7 +13,7 @@ use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     client,
     embedded::Executor,
-    fault::{Canned, Fault, Gate, Loss, Rule},
+    fault::{Canned, Fault, Gate, Loss, Rule, Seen},
     harness::{
         outcomes::{refused, unusable},
         testbed::{
@@ -595,4 +595,29 @@ async fn dry_run_takes_no_lock() {
             .count(|seen| seen.path.contains("/leases") && seen.method != http::Method::GET),
         0
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn lease_that_others_take_between_all_attempts_is_a_conflict_that_can_be_retried() {
+    let testbed = Testbed::in_memory_with(&[]).await;
+    let draft = Draft::on(&["east"]).apply("map", &[], &testbed.config_map("map"));
+    assert_eq!(testbed.run(&draft).await.verdict(), Verdict::Succeeded);
+
+    let cluster = testbed.east.scripted().clone();
+    let mut changes = 0;
+    let overtaken = move |seen: &Seen| {
+        let takes = seen.is_about_a_lock() && seen.method == "PATCH";
+        if takes {
+            changes += 1;
+            cluster.edit(&seen.path, |lease| lease["spec"]["leaseTransitions"] = json!(changes));
+        }
+        takes
+    };
+    testbed.east.add(Rule::when(overtaken, Fault::Respond(Canned::status(409))));
+
+    let status = testbed.try_run(&draft, testbed.access_for(&draft)).await.unwrap_err();
+
+    refused(&status, ErrorReason::RunConflict);
+    testbed.east.clear();
+    assert_eq!(testbed.run(&draft).await.verdict(), Verdict::Succeeded);
 }

@@ -199,7 +199,8 @@ impl LeaseClaim {
         cluster: &Cluster,
         deadline: &mut Deadline,
     ) -> Result<HeldLease, Error> {
-        let mut seen = None;
+        let mut seen: Option<Lease> = None;
+        let mut is_contested = false;
         for attempt in 1..=TRIES {
             let reply = match self.seize(cluster, seen.as_ref(), deadline).await {
                 Ok(reply) if !reply.status.is_server_error() => reply,
@@ -232,11 +233,21 @@ impl LeaseClaim {
                 {
                     return Err(Error::Held { holder: lease.spec.holder_identity, free_in: left });
                 }
-                Some((lease, _)) => Some(lease),
+                Some((lease, _)) => {
+                    let version = &lease.metadata.resource_version;
+                    is_contested |=
+                        seen.is_some_and(|earlier| earlier.metadata.resource_version != *version);
+                    Some(lease)
+                }
             };
         }
 
-        Err(Error::Failed("its Lease changes hands too quickly".into()))
+        // Other runs took and released the Lease between these attempts, so a retry can succeed.
+        let contested = seen.filter(|_| is_contested);
+        match contested.and_then(|lease| HeldLease::with_run_in(LAST_RUN, lease).before) {
+            Some(last) => Err(Error::Held { holder: last.run, free_in: PAUSE }),
+            None => Err(Error::Failed("its Lease changes hands too quickly".into())),
+        }
     }
 
     /// Acquires the Lease if it has no holder or, with `seen`, if it has not changed since it was
