@@ -83,8 +83,8 @@ type ChartInput struct {
 	// The packaged chart with its dependencies, as `helm package` or `helm pull` writes it. Required. At most 5,000 files and 32 MiB
 	// after unpacking, including subcharts.
 	Archive []byte `protobuf:"bytes,1,opt,name=archive,proto3" json:"archive,omitempty"`
-	// Values as YAML or JSON documents, like the files of helm's `--values`. Later documents take precedence. Empty, or only empty
-	// documents: an upgrade keeps the last values. At most 100 documents for one cluster.
+	// Values as YAML or JSON documents, like the files of helm's `--values`. Later documents take precedence, and empty documents
+	// are ignored. Empty: an upgrade keeps the last values. At most 100 documents for one cluster.
 	Values []string `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
 	// Values for some of the clusters, which take precedence over `values`. Empty: all clusters get the same values. At most 10,000.
 	ClusterValues []*ClusterValues `protobuf:"bytes,3,rep,name=cluster_values,json=clusterValues,proto3" json:"cluster_values,omitempty"`

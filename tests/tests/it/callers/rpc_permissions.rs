@@ -204,7 +204,7 @@ const ROWS: &[Row] = &[
         methods: &["switchyard.v1.DeploymentService/GetChartFacts"],
         ask: Ask::ChartFacts,
         east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
-        west: &[(AUDITOR, Allowed)],
+        west: &[(TEAM_WEST, Allowed), (AUDITOR, Allowed)],
         others: Denied,
     },
     Row {

@@ -130,6 +130,7 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
         "SHLVL=",
         "OLDPWD=",
         "HTTP_PROXY=http://127.0.0.1:1",
+        "HTTPS_PROXY=http://127.0.0.1:1",
     ];
     let variables =
         log.lines().filter(|line| !line.starts_with("mode ") && !line.starts_with("arguments "));
