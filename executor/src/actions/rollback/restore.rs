@@ -27,7 +27,7 @@ use crate::{
         crd::Replacement,
         diff::changes,
         fields::{self, ignore},
-        managed_fields,
+        managed_fields::{self, applied_by},
         ownership::{is_of_a_design, managers, meshery},
         proof::revert,
         responses::{
@@ -181,23 +181,12 @@ async fn try_restore(
     former: &Value,
     warnings: &mut Vec<UserMessage>,
 ) -> Result<Option<AppliedObject>, Verdict> {
-    let ObjectTask { cluster, order, .. } = task;
     let Some(Restoration { ref former, found, patch }) = prepare(task, former).await? else {
         return Ok(None);
     };
     let patch = Patch { known_version: found["metadata"]["resourceVersion"].as_str(), ..patch };
     let subject = &patch.subject;
-    let mut outcome = apply::apply(cluster, &patch, order.response_deadline).await;
-    warnings.append(&mut outcome.warnings);
-    let (change, applied) = match outcome.result {
-        Ok(applied) => (applied.change, serde_json::from_slice(&applied.body).unwrap_or_default()),
-        // The former values may contradict a default that the run's values caused. Conflicts are
-        // checked before validity, so there are none.
-        Err(Verdict::Refused(failure)) if failure.reason == Reason::Invalid => {
-            (Change::Unchanged, found.clone())
-        }
-        Err(verdict) => return Err(without_advice(subject, verdict)),
-    };
+    let (change, applied) = apply_former(task, &patch, (former, &found), warnings).await?;
     let (mut now, mut is_repaired) = repair(task, subject, (former, &found), applied).await?;
     // The version that the run wrote may have fields which the former one does not show.
     if let Some(seen) =
@@ -222,6 +211,33 @@ async fn try_restore(
         body: now.to_string().into(),
         ..unchanged(Metadata::of(&now))
     }))
+}
+
+/// Applies the former fields, and returns the object. An object in which the design has never
+/// owned a field gets no request: the run's write was refused, and it may belong to somebody else.
+async fn apply_former(
+    task: &ObjectTask<'_>,
+    patch: &Patch<'_>,
+    (former, found): (&Value, &Value),
+    warnings: &mut Vec<UserMessage>,
+) -> Result<(Change, Value), Verdict> {
+    if [former, found].iter().all(|object| applied_by(object, &task.cx.manager).is_none()) {
+        return Ok((Change::Unchanged, found.clone()));
+    }
+
+    let mut outcome = apply::apply(task.cluster, patch, task.order.response_deadline).await;
+    warnings.append(&mut outcome.warnings);
+    match outcome.result {
+        Ok(applied) => {
+            Ok((applied.change, serde_json::from_slice(&applied.body).unwrap_or_default()))
+        }
+        // The former values may contradict a default that the run's values caused. Conflicts are
+        // checked before validity, so there are none.
+        Err(Verdict::Refused(failure)) if failure.reason == Reason::Invalid => {
+            Ok((Change::Unchanged, found.clone()))
+        }
+        Err(verdict) => Err(without_advice(&patch.subject, verdict)),
+    }
 }
 
 /// Returns the manifest that brings back the fields which the design had applied, or which the run

@@ -6,12 +6,15 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
-use switchyard_tests::harness::{
-    objects::{with, workload},
-    random::Rng,
-    seeds::seeds,
-    team::Team,
-    wait::eventually,
+use switchyard_tests::{
+    fault::{Fault, Gate, Rule, Seen},
+    harness::{
+        objects::{documents, with, workload},
+        random::Rng,
+        seeds::seeds,
+        team::Team,
+        wait::eventually,
+    },
 };
 
 /// A field that a version may declare: the kind of its object, its keys, and its values. A key such
@@ -166,4 +169,27 @@ async fn rollback_undoes_the_changes_of_its_run_and_no_others() {
     let wrong = stream::iter(seeds(3, 0..16)).map(play).buffer_unordered(4).concat().await;
 
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[tokio::test]
+async fn rollback_sends_no_write_to_a_foreign_object_that_changed_during_the_run() {
+    let team = Team::new("rollback-foreign").await;
+    let theirs = team.config_map("theirs", "1");
+    team.user.write("theirs.yaml", &documents([&theirs].into_iter()));
+    team.given("switchyard deploy $ID-other -f theirs.yaml -y").await;
+    let proxy = team.use_new_proxy().await;
+    let gate = Gate::shut();
+    proxy.add(Rule::patch("/configmaps/theirs", Fault::Hold(gate.clone())));
+    let is_write = |seen: &Seen| seen.is_write() && seen.path.ends_with("/theirs");
+
+    let objects = [&team.config_map("theirs", "2"), &team.config_map("ours", "2")];
+    let (output, ()) = tokio::join!(team.run_with("deploy --atomic", &objects), async {
+        proxy.wait_for(1, is_write).await.unwrap();
+        team.api.edit(&theirs, json!({"annotations": {"seen": "yes"}})).await;
+        gate.open();
+    });
+
+    output.ends(4, &["belongs to the deployment"]);
+    assert_eq!(proxy.count(is_write), 1, "only the refused apply");
+    assert_eq!(team.live(&theirs).await["data"]["value"], "1");
 }
