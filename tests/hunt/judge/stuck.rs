@@ -31,6 +31,9 @@ pub(crate) fn advice(evidence: &Evidence) -> Option<Flag> {
         Flag::Adopt => request.has(Flag::TakeOwnership),
         // An undeploy advises this flag only for a deploy of something else.
         Flag::TakeOwnership => request.operation == Operation::Undeploy,
+        // Other runs advise these flags only together with an undeploy, or with a prune.
+        Flag::DeleteForeign => request.operation != Operation::Undeploy,
+        Flag::AllowPruneAll => !request.has(Flag::Prune),
         _ => false,
     };
     let mut advised =
@@ -69,6 +72,22 @@ fn cannot_succeed(evidence: &Evidence, ledger: &Ledger) -> bool {
         || ledger.involves_broken_image(request)
         || lacks_rights(evidence)
         || needs_the_design(evidence, ledger)
+        || prunes_a_namespace_of_others(evidence, ledger)
+}
+
+/// Reports whether a prune is right to keep a Namespace that contains somebody else's object.
+fn prunes_a_namespace_of_others(evidence: &Evidence, ledger: &Ledger) -> bool {
+    let is_named = |key: &Key| {
+        let name = format!("{}/{}", key.namespace, key.name);
+        let mut complaints = evidence.report.complaints.iter();
+        complaints.any(|text| text.contains("outside the deployment") && text.contains(&name))
+    };
+
+    evidence.request.operation != Operation::Undeploy
+        && evidence
+            .after
+            .iter()
+            .any(|(key, object)| is_named(key) && ledger.owner(object).is_none())
 }
 
 /// Reports whether an undeploy by hand is right to advise the namespace of a namesake.
