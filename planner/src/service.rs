@@ -194,9 +194,12 @@ pub(crate) type PlanStream = BoxStream<PlanResponse>;
 impl Refused {
     /// Returns the problems as parts before the status, if the request asks for that.
     fn into_stream(self, problems_as_parts: bool) -> Result<PlanStream, Status> {
-        let Some((why, origins)) = self.why.filter(|_| problems_as_parts).map(|why| *why) else {
+        if !problems_as_parts {
             return Err(self.status);
-        };
+        }
+        let Some(refusal) = self.why else { return Err(self.status) };
+
+        let (why, origins) = *refusal;
         let problems = convert::problems(why, origins).map(|problem| Ok(part(problem)));
         Ok(Box::pin(tokio_stream::iter(problems.chain([Err(self.status)]))))
     }

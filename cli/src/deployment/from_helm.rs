@@ -30,7 +30,8 @@ impl Takeover {
     pub(super) fn of(asking: GetChartFactsRequest, source: &PlanSource) -> Option<Self> {
         let values = &source.replaces.as_ref()?.chart.as_ref()?.values;
         // Values that are kept encrypted must not reach a disk in plain text.
-        let values = serde_json::from_str(values).ok().filter(|_| source.secret_values.is_empty());
+        let has_encrypted_values = !source.secret_values.is_empty();
+        let values = if has_encrypted_values { None } else { serde_json::from_str(values).ok() };
         Some(Self { asking, values: values.as_ref().map(yaml::write) })
     }
 

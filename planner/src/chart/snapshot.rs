@@ -131,8 +131,9 @@ impl Snapshot {
 
             // Opening a pipe would block.
             let path = entry.path().strip_prefix(chart).ok().and_then(Path::to_str);
-            let Some(path) = path.filter(|_| entry.file_type().is_file()) else {
-                return Err(Error::NotAFile(entry.path().display().to_string()));
+            let path = match path {
+                Some(path) if entry.file_type().is_file() => path,
+                _ => return Err(Error::NotAFile(entry.path().display().to_string())),
             };
             self.add(path.to_owned(), &mut File::open(entry.path())?, 0)?;
         }
@@ -162,9 +163,10 @@ impl Snapshot {
             if name.starts_with("._") && !name.contains('/') {
                 continue;
             }
-            let Some(path) = within_folder(&name).filter(|_| kind.is_file()) else {
+            if !kind.is_file() {
                 return Err(Error::NotAFile(name));
-            };
+            }
+            let Some(path) = within_folder(&name) else { return Err(Error::NotAFile(name)) };
             self.add(format!("{prefix}{path}"), &mut entry, depth)?;
         }
         Ok(())

@@ -95,14 +95,14 @@ impl Executor {
         } else {
             self.refuse_id_of_a_rollout(&id).await?;
             let mut parts = of_plan(messages);
-            match request.approval.as_ref().filter(|_| chart.is_some()) {
-                Some(v1::Approval { digest }) => {
+            match &request.approval {
+                Some(v1::Approval { digest }) if chart.is_some() => {
                     let finding =
                         chart::as_previewed(&self.engine, identity, digest, (parts, share));
                     parts = Box::pin(finding).await?;
                 }
                 // The session takes its own share for the plan.
-                None => drop(share),
+                _ => drop(share),
             }
 
             extensions.insert(digest);

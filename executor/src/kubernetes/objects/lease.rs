@@ -243,10 +243,9 @@ impl LeaseClaim {
         }
 
         // Other runs took and released the Lease between these attempts, so a retry can succeed.
-        let contested = seen.filter(|_| is_contested);
-        match contested.and_then(|lease| HeldLease::with_run_in(LAST_RUN, lease).before) {
-            Some(last) => Err(Error::Held { holder: last.run, free_in: PAUSE }),
-            None => Err(Error::Failed("its Lease changes hands too quickly".into())),
+        match seen.and_then(|lease| HeldLease::with_run_in(LAST_RUN, lease).before) {
+            Some(last) if is_contested => Err(Error::Held { holder: last.run, free_in: PAUSE }),
+            _ => Err(Error::Failed("its Lease changes hands too quickly".into())),
         }
     }
 

@@ -129,7 +129,9 @@ impl ChartTargets {
             clusters.push((name, source));
         }
 
-        let deployment = deployment.filter(|_| clusters.len() <= MOST_CLUSTERS);
+        if clusters.len() > MOST_CLUSTERS {
+            return Ok(None);
+        }
         Ok(deployment.map(|deployment| Self { deployment, clusters }))
     }
 }
