@@ -66,7 +66,7 @@ pub(super) async fn in_the_way(
             KEEP_OBJECTS
         )
     } else {
-        message!("deploying the chart with {} takes it over", FROM_HELM)
+        message!("add {} to take it over", FROM_HELM)
     };
 
     match HelmRecord::find(cluster, (namespace, name), check_deadline()).await {
