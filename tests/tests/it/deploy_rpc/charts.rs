@@ -247,7 +247,7 @@ async fn plan_of_a_chart_is_executed_only_with_current_facts_and_all_lookups() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn file_that_tpl_renders_sees_the_crds_of_its_chart() {
-    let team = Team::new("tpl-crd").await;
+    let team = Team::scripted("tpl-crd").await;
     let group = format!("{}.example", team.id);
     let asks = format!("{{{{ .Capabilities.APIVersions.Has `{group}/v1` }}}}");
     let files = [
