@@ -1975,7 +1975,7 @@ type HelmRelease struct {
 	Chart *RenderedChart `protobuf:"bytes,2,opt,name=chart,proto3" json:"chart,omitempty"`
 	// When Helm has deployed it. Absent: the end of the run.
 	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
-	// The objects of the release, including those of revisions that failed since. Those that the plan lacks are left-overs of the run.
+	// The objects of the release, including its later failed revisions. Objects that the plan lacks are left-overs of the run.
 	// Empty: the run has no such left-overs. No separate limit.
 	Objects []*ObjectIdentity `protobuf:"bytes,4,rep,name=objects,proto3" json:"objects,omitempty"`
 	// The release's highest revision number. Helm's record stays if it has another by the end of the run. 0: it is not checked.

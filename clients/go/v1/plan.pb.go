@@ -611,7 +611,7 @@ type PlanHeader struct {
 	// Whether the plan was made with a fleet that has stages. Only StartRollout carries it out: Execute refuses it (`PLAN_HAS_STAGES`).
 	// False: it has no stages, or it is a dry run.
 	HasStages bool `protobuf:"varint,16,opt,name=has_stages,json=hasStages,proto3" json:"has_stages,omitempty"`
-	// Whether the plan is that of a chart that was rendered without `PlanRequest.chart_facts`. It could replace generated passwords and
+	// Whether the plan's chart was rendered without `PlanRequest.chart_facts`. It could replace generated passwords and
 	// earlier values, so the executor accepts it only for a dry run or a comparison. False: the plan can be carried out.
 	LacksChartFacts bool `protobuf:"varint,17,opt,name=lacks_chart_facts,json=lacksChartFacts,proto3" json:"lacks_chart_facts,omitempty"`
 	unknownFields   protoimpl.UnknownFields

@@ -41,8 +41,8 @@ pub(super) fn documents(version: &KubeVersion, names: &BTreeSet<String>) -> Hash
     documents.into_iter().map(|(path, document)| (path, document.to_string().into())).collect()
 }
 
-/// Takes names such as `v1`, `v1/Pod` and `apps/v1`, in order. A name is that of a kind if it
-/// continues an earlier one, since a kind need not begin with a capital.
+/// Takes names such as `v1`, `v1/Pod` and `apps/v1`, in order. A name that extends an earlier
+/// name is a kind, since a kind need not begin with a capital.
 fn kinds_by_version(names: &BTreeSet<String>) -> BTreeMap<&str, Vec<&str>> {
     let mut versions = BTreeMap::<_, Vec<_>>::new();
     for name in names {

@@ -65,7 +65,7 @@ impl Lookups {
     }
 }
 
-/// Returns the call for which helm requests a path; `None` if the path is not that of a resource.
+/// Returns the call for which helm requests a path; `None` if the path names no resource.
 pub(super) fn of_path(path: &str) -> Option<ChartLookup> {
     let parts: Vec<_> =
         path.split('/').map(|part| percent_decode_str(part).decode_utf8_lossy()).collect();

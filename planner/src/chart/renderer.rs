@@ -223,7 +223,7 @@ impl<H: HelmRunner> Chart<H> {
         !self.options.skip_crds && !self.contents.crds.is_empty()
     }
 
-    /// Returns those of the files that are not in a `crds` folder of the chart.
+    /// Returns the files outside the chart's `crds` folders.
     pub(super) fn without_own_crds(&self, files: &[File]) -> Vec<File> {
         let is_own = |file: &File| {
             let content = file.content.trim_ascii_end();
@@ -254,7 +254,7 @@ impl<H: HelmRunner> Chart<H> {
         self.examined().await?.uses.dependence(self.arguments(release))
     }
 
-    /// Returns the digest of all that decides the rendering, except for the cluster.
+    /// Returns the digest of every input of the rendering, except for the cluster.
     pub(super) async fn fingerprint(
         &self,
         release: &Release,
@@ -277,7 +277,7 @@ impl<H: HelmRunner> Chart<H> {
         ]))
     }
 
-    /// Reports whether the files are still those of the fingerprint.
+    /// Reports whether the files still match the fingerprint.
     pub(super) async fn has_same_files(&self) -> bool {
         let Some(examined) = self.examined().await.cloned() else { return false };
         spawn_blocking(move || examined.is_current()).await.unwrap_or(false)
@@ -394,7 +394,7 @@ impl<H: HelmRunner> Chart<H> {
         Ok(files)
     }
 
-    /// Returns the arguments for all values, those that take precedence last.
+    /// Returns the arguments for all values. Later arguments take precedence.
     fn arguments<'a>(&'a self, release: &'a Release) -> impl Iterator<Item = &'a Argument> {
         let values = &self.options.values;
         let files = values.files().iter().chain(&release.overrides);

@@ -1,5 +1,5 @@
 //! The objects of a Helm release that a takeover's plan no longer has. They are left-overs of that
-//! run. Those that it does not prune get the ownership label once it has succeeded, so that later
+//! run. After a successful run, the unpruned objects get the ownership label, so that later
 //! runs find them without Helm's record.
 
 use std::sync::Arc;

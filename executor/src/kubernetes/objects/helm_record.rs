@@ -76,7 +76,7 @@ impl<'a> HelmRecord<'a> {
         self.revisions.last().map_or(0, |revision| revision.number)
     }
 
-    /// Reads the revision from which `helm upgrade` would go on, and those that have failed since.
+    /// Reads the revision that `helm upgrade` would start from, and the later failed revisions.
     pub(crate) async fn read(&self) -> Result<ReleaseHistory, ReadError> {
         let deployed = self.revisions.iter().rposition(|revision| revision.status == "deployed");
         // If none has succeeded, each may have left objects, and the newest has the values.

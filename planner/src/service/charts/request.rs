@@ -49,10 +49,7 @@ impl ChartRequest {
 
         // Name and namespace go to helm, so they are checked first.
         if request.name.is_empty() {
-            return Err(mistake(
-                "name",
-                "a chart needs a name, which it sees as that of its release",
-            ));
+            return Err(mistake("name", "a chart needs a name, which becomes its release name"));
         }
         let placeholder = v1::File { name: "chart".into(), ..v1::File::default() };
         Intake::new(convert::with_files(&request, vec![placeholder]), limits, budget)?;
