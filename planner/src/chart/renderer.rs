@@ -415,8 +415,14 @@ impl<H: HelmRunner> Chart<H> {
             return Err(Error::from(InputError::LongName(name.clone())).into());
         }
 
-        let mut variables =
-            vec![("HELM_NAMESPACE", namespace.clone()), ("HELM_DRIVER", "memory".into())];
+        let mut variables = vec![
+            ("HELM_NAMESPACE", namespace.clone()),
+            ("HELM_DRIVER", "memory".into()),
+            // With Go's defaults, collecting garbage takes up to a third of helm's time. The soft
+            // limit keeps a large chart from using five times the memory that it needs.
+            ("GOGC", "400".into()),
+            ("GOMEMLIMIT", "256MiB".into()),
+        ];
         if let Some(view) = view {
             variables.extend([
                 ("HELM_KUBEAPISERVER", view.proxy.url.clone()),
