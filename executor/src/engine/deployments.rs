@@ -311,7 +311,7 @@ impl Engine {
             preflight::cluster_config(self, (name, source), caller, agent).await.map_err(failed)?;
         let connection = match self.kept_connections.of(name, source) {
             Some(kept) => kept.share(cluster_config, known, check_deadline()).await,
-            None => Connection::unproven(name, cluster_config, known),
+            None => self.recent_connections.for_reads(name, cluster_config, known),
         };
         let mut connection = connection.map_err(failed)?;
         let list = |connection: &Connection| {

@@ -500,6 +500,6 @@ pub(crate) async fn check(
     } else if let Some(kept) = engine.kept_connections.of(name, source) {
         kept.for_run(cluster_config, known, check_deadline()).await
     } else {
-        Connection::connect(name, cluster_config, known, check_deadline()).await
+        engine.recent_connections.for_run(name, cluster_config, known, check_deadline()).await
     }
 }

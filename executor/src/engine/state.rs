@@ -15,7 +15,10 @@ use crate::{
         prometheus,
     },
     kubernetes::{
-        client::{access::Access, discovery::DiscoveryCache, kept::KeptConnections},
+        client::{
+            access::Access, discovery::DiscoveryCache, kept::KeptConnections,
+            recent::RecentConnections,
+        },
         locks::Locking,
         objects::{contents::DefaultObjects, lease::LeftBehind},
     },
@@ -67,6 +70,7 @@ pub(crate) struct Engine {
     /// Kinds of the clusters, as discovered by earlier runs.
     pub(super) known: DiscoveryCache,
     pub(crate) kept_connections: KeptConnections,
+    pub(crate) recent_connections: RecentConnections,
     pub(super) default_objects: Arc<DefaultObjects>,
     pub(super) rules: Arc<HealthRules>,
     pub(super) adapters: Arc<Adapters>,
@@ -100,6 +104,7 @@ impl Engine {
             callers: config.callers,
             known: DiscoveryCache::default(),
             kept_connections: KeptConnections::default(),
+            recent_connections: RecentConnections::default(),
             default_objects: Arc::new(config.default_objects),
             rules: Arc::new(config.rules),
             adapters: Arc::new(config.adapters),

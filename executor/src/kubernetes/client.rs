@@ -16,6 +16,7 @@ pub(crate) mod kept;
 mod obstacle;
 pub(crate) mod plugin;
 pub(crate) mod read_error;
+pub(crate) mod recent;
 mod schemas;
 mod spread;
 mod transport;
@@ -104,6 +105,8 @@ pub(crate) struct Connection {
     /// Why a run that was taken over goes on without this cluster.
     given_up: OnceLock<String>,
     clock: OnceLock<ClockReading>,
+    /// Keeps the connection available to [other calls](recent) while this one uses it.
+    shared: Option<Arc<Self>>,
 }
 
 /// The time that a response of the API server has stated.
@@ -231,6 +234,7 @@ impl Connection {
             claim: OnceLock::new(),
             given_up: OnceLock::new(),
             clock: OnceLock::new(),
+            shared: None,
         })
     }
 
@@ -315,7 +319,32 @@ impl Connection {
             claim: OnceLock::new(),
             given_up: OnceLock::new(),
             clock: OnceLock::new(),
+            shared: None,
         }
+    }
+
+    /// Returns a second handle whose requests have the headers of `cluster_config`, such as the id
+    /// of another run.
+    fn with_config(&self, cluster_config: ClusterConfig) -> Result<Self, Error> {
+        let client = self.client.with_config(&cluster_config);
+        Ok(Self {
+            client: client.map_err(|error| Error::Credentials(access::unusable(&error)))?,
+            secrets: cluster_config.secrets(),
+            cluster_config: Arc::new(cluster_config),
+            ..self.for_reads()
+        })
+    }
+
+    /// Prepares a second handle for a run that may write. Reading the run's own baseline also shows
+    /// that the cluster still responds. Without a baseline, the whole check is repeated.
+    async fn begin_run(&mut self, deadline: Instant) -> Result<(), Error> {
+        if self.baseline.is_some() {
+            self.baseline = self.read_baseline(Deadline::without_pauses(deadline)).await;
+        }
+        if self.baseline.is_none() {
+            self.check(deadline).await?;
+        }
+        Ok(())
     }
 
     /// Redacts the secrets of `design`, too, in texts from the cluster.

@@ -8,6 +8,7 @@ mod kubeconfigs;
 mod login_plugins;
 mod private_addresses;
 mod responses;
+mod shared_connections;
 mod user_agent;
 mod versions;
 mod watches;

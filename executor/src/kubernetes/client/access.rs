@@ -23,6 +23,7 @@ use sha2::{Digest, Sha256};
 use switchyard_service::{
     auth::Identity,
     cluster::{proxy::Proxy, token},
+    digest,
 };
 
 pub(crate) use self::error::{Error, unusable};
@@ -150,6 +151,12 @@ impl ClusterConfig {
             connector: None,
             entries,
         }
+    }
+
+    /// Returns a digest that differs if the server, the credentials or the impersonated caller do.
+    pub(super) fn digest(&self) -> digest::Digest {
+        let Self { known_as, entries, config, caller, .. } = self;
+        digest::of([serde_json::json!([known_as, entries, config.auth_info, caller]).to_string()])
     }
 
     /// Returns the secrets to redact before a design is known.

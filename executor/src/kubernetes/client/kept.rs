@@ -1,5 +1,5 @@
-//! Connections that many short runs share. A handshake and a check for each would cost more than
-//! the runs themselves.
+//! Connections that all runs of one command share. A handshake and a check for each would cost more
+//! than the runs themselves.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
-    Connection, Deadline, Error,
-    access::{self, AccessSource, ClusterConfig},
+    Connection, Error,
+    access::{AccessSource, ClusterConfig},
     discovery::Discovery,
 };
 
@@ -78,13 +78,7 @@ impl SharedConnection {
         let mut connection = self.share(cluster_config, discovery, deadline).await?;
         if self.runs == ConnectionUse::MayWrite {
             connection.schemas = Arc::default();
-            connection.baseline =
-                connection.read_baseline(Deadline::without_pauses(deadline)).await;
-            // The cluster may have gone since the first connection, and a run is then refused
-            // before its first write.
-            if connection.baseline.is_none() {
-                connection.check(deadline).await?;
-            }
+            connection.begin_run(deadline).await?;
         }
         Ok(connection)
     }
@@ -104,13 +98,6 @@ impl SharedConnection {
             })
             .await?;
 
-        let client = first.client.with_config(&cluster_config);
-        Ok(Connection {
-            client: client.map_err(|error| Error::Credentials(access::unusable(&error)))?,
-            secrets: cluster_config.secrets(),
-            cluster_config: Arc::new(cluster_config),
-            schemas: first.schemas.clone(),
-            ..first.for_reads()
-        })
+        Ok(Connection { schemas: first.schemas.clone(), ..first.with_config(cluster_config)? })
     }
 }
