@@ -6,15 +6,11 @@ use super::plan::Plan;
 
 /// Returns the source of each cluster of a plan.
 pub(crate) fn by_cluster(plan: &Plan) -> Vec<(String, PlanSource)> {
-    plan.header
-        .clusters
-        .iter()
-        .map(|cluster| {
-            let source = plan.sources.iter().find(|source| source.clusters.contains(cluster));
-            (
-                cluster.clone(),
-                PlanSource { clusters: Vec::new(), ..source.cloned().unwrap_or_default() },
-            )
-        })
-        .collect()
+    let source_of = |cluster: &String| {
+        let shared = plan.sources.iter().find(|source| source.clusters.contains(cluster));
+        let mut source = PlanSource { clusters: Vec::new(), ..shared.cloned().unwrap_or_default() };
+        source.known_runs.retain(|run| run.cluster == *cluster);
+        (cluster.clone(), source)
+    };
+    plan.header.clusters.iter().map(source_of).collect()
 }

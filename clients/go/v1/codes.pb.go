@@ -478,7 +478,8 @@ const (
 	// cluster. Report: to the administrator of the cluster or of its credentials; the same call may succeed later.
 	ErrorReason_ERROR_REASON_CLUSTER_UNUSABLE ErrorReason = 9
 	// ABORTED, with RetryInfo: another run of the design is in progress; one PreconditionFailure violation per cluster. Metadata:
-	// `run_id`, `cluster` (the first), `design_id`. Retry: after the delay in RetryInfo; or watch that run first, or cancel it.
+	// `run_id`, `cluster` (the first), `design_id`. If another run has changed the deployment while its chart was rendered, the metadata
+	// has `newer_run_id` and `cluster` instead. Retry: after the delay in RetryInfo; or watch that run first, or cancel it.
 	ErrorReason_ERROR_REASON_RUN_CONFLICT ErrorReason = 10
 	// RESOURCE_EXHAUSTED: a message or a plan exceeds the size limit. Metadata: `limit_bytes`, for a message. Report: to the author
 	// of the design, or raise the limit that the status message names.

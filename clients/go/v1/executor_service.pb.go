@@ -1618,9 +1618,9 @@ type PlanSource struct {
 	// Digest of the chart, the values and the other input that the planner rendered. Deploy finds the plan of a dry run by it. Empty:
 	// the caller rendered the chart. At most 64 bytes.
 	RequestDigest []byte `protobuf:"bytes,10,opt,name=request_digest,json=requestDigest,proto3" json:"request_digest,omitempty"`
-	// `ChartFacts.last_run_id`. If the deployment has had another run since, the facts are outdated, and the run is refused
-	// (`RUN_CONFLICT`). Absent: that is not checked. No separate limit.
-	LastRunId     *string `protobuf:"bytes,11,opt,name=last_run_id,json=lastRunId,proto3,oneof" json:"last_run_id,omitempty"`
+	// The deployment's last run on each cluster when the chart was rendered. If the deployment has had another run since, the run is
+	// refused (`RUN_CONFLICT`). Empty: that is not checked. No separate limit.
+	KnownRuns     []*KnownRun `protobuf:"bytes,11,rep,name=known_runs,json=knownRuns,proto3" json:"known_runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1725,9 +1725,64 @@ func (x *PlanSource) GetRequestDigest() []byte {
 	return nil
 }
 
-func (x *PlanSource) GetLastRunId() string {
-	if x != nil && x.LastRunId != nil {
-		return *x.LastRunId
+func (x *PlanSource) GetKnownRuns() []*KnownRun {
+	if x != nil {
+		return x.KnownRuns
+	}
+	return nil
+}
+
+// The last run that the facts about a cluster have shown.
+type KnownRun struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the cluster. Empty: it matches no cluster. No separate limit.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// `ChartFacts.last_run_id`. Empty: the deployment had no run that had ended. No separate limit.
+	RunId         string `protobuf:"bytes,2,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KnownRun) Reset() {
+	*x = KnownRun{}
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KnownRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KnownRun) ProtoMessage() {}
+
+func (x *KnownRun) ProtoReflect() protoreflect.Message {
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KnownRun.ProtoReflect.Descriptor instead.
+func (*KnownRun) Descriptor() ([]byte, []int) {
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *KnownRun) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *KnownRun) GetRunId() string {
+	if x != nil {
+		return x.RunId
 	}
 	return ""
 }
@@ -1749,7 +1804,7 @@ type ProvidedCrd struct {
 
 func (x *ProvidedCrd) Reset() {
 	*x = ProvidedCrd{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[10]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1761,7 +1816,7 @@ func (x *ProvidedCrd) String() string {
 func (*ProvidedCrd) ProtoMessage() {}
 
 func (x *ProvidedCrd) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[10]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1774,7 +1829,7 @@ func (x *ProvidedCrd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvidedCrd.ProtoReflect.Descriptor instead.
 func (*ProvidedCrd) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{10}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ProvidedCrd) GetGroup() string {
@@ -1846,7 +1901,7 @@ type RenderedChart struct {
 
 func (x *RenderedChart) Reset() {
 	*x = RenderedChart{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[11]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +1913,7 @@ func (x *RenderedChart) String() string {
 func (*RenderedChart) ProtoMessage() {}
 
 func (x *RenderedChart) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[11]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +1926,7 @@ func (x *RenderedChart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenderedChart.ProtoReflect.Descriptor instead.
 func (*RenderedChart) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{11}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RenderedChart) GetName() string {
@@ -1986,7 +2041,7 @@ type HelmRelease struct {
 
 func (x *HelmRelease) Reset() {
 	*x = HelmRelease{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[12]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2053,7 @@ func (x *HelmRelease) String() string {
 func (*HelmRelease) ProtoMessage() {}
 
 func (x *HelmRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[12]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2066,7 @@ func (x *HelmRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelmRelease.ProtoReflect.Descriptor instead.
 func (*HelmRelease) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{12}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HelmRelease) GetPlan() []*EncodedPart {
@@ -2118,7 +2173,7 @@ type StoredPlan struct {
 
 func (x *StoredPlan) Reset() {
 	*x = StoredPlan{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[13]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2130,7 +2185,7 @@ func (x *StoredPlan) String() string {
 func (*StoredPlan) ProtoMessage() {}
 
 func (x *StoredPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[13]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2143,7 +2198,7 @@ func (x *StoredPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredPlan.ProtoReflect.Descriptor instead.
 func (*StoredPlan) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{13}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StoredPlan) GetRunId() string {
@@ -2335,7 +2390,7 @@ type NamedDeployment struct {
 
 func (x *NamedDeployment) Reset() {
 	*x = NamedDeployment{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[14]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2402,7 @@ func (x *NamedDeployment) String() string {
 func (*NamedDeployment) ProtoMessage() {}
 
 func (x *NamedDeployment) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[14]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2415,7 @@ func (x *NamedDeployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedDeployment.ProtoReflect.Descriptor instead.
 func (*NamedDeployment) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{14}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NamedDeployment) GetName() string {
@@ -2418,7 +2473,7 @@ type StoredRevision struct {
 
 func (x *StoredRevision) Reset() {
 	*x = StoredRevision{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[15]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2430,7 +2485,7 @@ func (x *StoredRevision) String() string {
 func (*StoredRevision) ProtoMessage() {}
 
 func (x *StoredRevision) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[15]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2443,7 +2498,7 @@ func (x *StoredRevision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredRevision.ProtoReflect.Descriptor instead.
 func (*StoredRevision) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{15}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StoredRevision) GetDesignId() string {
@@ -2493,7 +2548,7 @@ type Expectation struct {
 
 func (x *Expectation) Reset() {
 	*x = Expectation{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[16]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2505,7 +2560,7 @@ func (x *Expectation) String() string {
 func (*Expectation) ProtoMessage() {}
 
 func (x *Expectation) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[16]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2518,7 +2573,7 @@ func (x *Expectation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expectation.ProtoReflect.Descriptor instead.
 func (*Expectation) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{16}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Expectation) GetStepId() string {
@@ -2578,7 +2633,7 @@ type Start struct {
 
 func (x *Start) Reset() {
 	*x = Start{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[17]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2590,7 +2645,7 @@ func (x *Start) String() string {
 func (*Start) ProtoMessage() {}
 
 func (x *Start) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[17]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2603,7 +2658,7 @@ func (x *Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Start.ProtoReflect.Descriptor instead.
 func (*Start) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{17}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Start) GetRequestId() string {
@@ -2652,7 +2707,7 @@ type ClusterAccess struct {
 
 func (x *ClusterAccess) Reset() {
 	*x = ClusterAccess{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[18]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2664,7 +2719,7 @@ func (x *ClusterAccess) String() string {
 func (*ClusterAccess) ProtoMessage() {}
 
 func (x *ClusterAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[18]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2677,7 +2732,7 @@ func (x *ClusterAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterAccess.ProtoReflect.Descriptor instead.
 func (*ClusterAccess) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{18}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ClusterAccess) GetName() string {
@@ -2744,7 +2799,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[19]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2756,7 +2811,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[19]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2769,7 +2824,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{19}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Cancel) GetReason() string {
@@ -2808,7 +2863,7 @@ type ExecuteResponse struct {
 
 func (x *ExecuteResponse) Reset() {
 	*x = ExecuteResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[20]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +2875,7 @@ func (x *ExecuteResponse) String() string {
 func (*ExecuteResponse) ProtoMessage() {}
 
 func (x *ExecuteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[20]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +2888,7 @@ func (x *ExecuteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteResponse.ProtoReflect.Descriptor instead.
 func (*ExecuteResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{20}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ExecuteResponse) GetSequence() uint64 {
@@ -3064,7 +3119,7 @@ type ContainerOutput struct {
 
 func (x *ContainerOutput) Reset() {
 	*x = ContainerOutput{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[21]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3076,7 +3131,7 @@ func (x *ContainerOutput) String() string {
 func (*ContainerOutput) ProtoMessage() {}
 
 func (x *ContainerOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[21]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3089,7 +3144,7 @@ func (x *ContainerOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainerOutput.ProtoReflect.Descriptor instead.
 func (*ContainerOutput) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{21}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ContainerOutput) GetStepId() string {
@@ -3159,7 +3214,7 @@ type RunResumed struct {
 
 func (x *RunResumed) Reset() {
 	*x = RunResumed{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[22]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3171,7 +3226,7 @@ func (x *RunResumed) String() string {
 func (*RunResumed) ProtoMessage() {}
 
 func (x *RunResumed) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[22]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3184,7 +3239,7 @@ func (x *RunResumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResumed.ProtoReflect.Descriptor instead.
 func (*RunResumed) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{22}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RunResumed) GetEpoch() uint32 {
@@ -3242,7 +3297,7 @@ type LeftOver struct {
 
 func (x *LeftOver) Reset() {
 	*x = LeftOver{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[23]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3254,7 +3309,7 @@ func (x *LeftOver) String() string {
 func (*LeftOver) ProtoMessage() {}
 
 func (x *LeftOver) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[23]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3267,7 +3322,7 @@ func (x *LeftOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeftOver.ProtoReflect.Descriptor instead.
 func (*LeftOver) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{23}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LeftOver) GetObject() *ObjectRef {
@@ -3346,7 +3401,7 @@ type KeptObject struct {
 
 func (x *KeptObject) Reset() {
 	*x = KeptObject{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[24]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3358,7 +3413,7 @@ func (x *KeptObject) String() string {
 func (*KeptObject) ProtoMessage() {}
 
 func (x *KeptObject) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[24]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3371,7 +3426,7 @@ func (x *KeptObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptObject.ProtoReflect.Descriptor instead.
 func (*KeptObject) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{24}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeptObject) GetReason() string {
@@ -3453,7 +3508,7 @@ type RunStarted struct {
 
 func (x *RunStarted) Reset() {
 	*x = RunStarted{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[25]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3465,7 +3520,7 @@ func (x *RunStarted) String() string {
 func (*RunStarted) ProtoMessage() {}
 
 func (x *RunStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[25]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3478,7 +3533,7 @@ func (x *RunStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunStarted.ProtoReflect.Descriptor instead.
 func (*RunStarted) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{25}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RunStarted) GetRunId() string {
@@ -3608,7 +3663,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[26]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3620,7 +3675,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[26]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3633,7 +3688,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{26}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ClusterInfo) GetName() string {
@@ -3670,7 +3725,7 @@ type StepStarted struct {
 
 func (x *StepStarted) Reset() {
 	*x = StepStarted{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[27]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3682,7 +3737,7 @@ func (x *StepStarted) String() string {
 func (*StepStarted) ProtoMessage() {}
 
 func (x *StepStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[27]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3695,7 +3750,7 @@ func (x *StepStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepStarted.ProtoReflect.Descriptor instead.
 func (*StepStarted) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{27}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StepStarted) GetStepId() string {
@@ -3740,7 +3795,7 @@ type StepProgress struct {
 
 func (x *StepProgress) Reset() {
 	*x = StepProgress{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[28]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3752,7 +3807,7 @@ func (x *StepProgress) String() string {
 func (*StepProgress) ProtoMessage() {}
 
 func (x *StepProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[28]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3765,7 +3820,7 @@ func (x *StepProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepProgress.ProtoReflect.Descriptor instead.
 func (*StepProgress) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{28}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StepProgress) GetStepId() string {
@@ -3917,7 +3972,7 @@ type TargetResult struct {
 
 func (x *TargetResult) Reset() {
 	*x = TargetResult{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[29]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3929,7 +3984,7 @@ func (x *TargetResult) String() string {
 func (*TargetResult) ProtoMessage() {}
 
 func (x *TargetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[29]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3942,7 +3997,7 @@ func (x *TargetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetResult.ProtoReflect.Descriptor instead.
 func (*TargetResult) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{29}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TargetResult) GetStepId() string {
@@ -4176,7 +4231,7 @@ type HookResult struct {
 
 func (x *HookResult) Reset() {
 	*x = HookResult{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[30]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4188,7 +4243,7 @@ func (x *HookResult) String() string {
 func (*HookResult) ProtoMessage() {}
 
 func (x *HookResult) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[30]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4201,7 +4256,7 @@ func (x *HookResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HookResult.ProtoReflect.Descriptor instead.
 func (*HookResult) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{30}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HookResult) GetEvent() string {
@@ -4239,7 +4294,7 @@ type ObjectRef struct {
 
 func (x *ObjectRef) Reset() {
 	*x = ObjectRef{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[31]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4251,7 +4306,7 @@ func (x *ObjectRef) String() string {
 func (*ObjectRef) ProtoMessage() {}
 
 func (x *ObjectRef) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[31]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4264,7 +4319,7 @@ func (x *ObjectRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectRef.ProtoReflect.Descriptor instead.
 func (*ObjectRef) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{31}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ObjectRef) GetApiVersion() string {
@@ -4339,7 +4394,7 @@ type FieldDiff struct {
 
 func (x *FieldDiff) Reset() {
 	*x = FieldDiff{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[32]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4351,7 +4406,7 @@ func (x *FieldDiff) String() string {
 func (*FieldDiff) ProtoMessage() {}
 
 func (x *FieldDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[32]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4364,7 +4419,7 @@ func (x *FieldDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldDiff.ProtoReflect.Descriptor instead.
 func (*FieldDiff) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{32}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FieldDiff) GetPath() string {
@@ -4464,7 +4519,7 @@ type StepResult struct {
 
 func (x *StepResult) Reset() {
 	*x = StepResult{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[33]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4531,7 @@ func (x *StepResult) String() string {
 func (*StepResult) ProtoMessage() {}
 
 func (x *StepResult) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[33]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4544,7 @@ func (x *StepResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepResult.ProtoReflect.Descriptor instead.
 func (*StepResult) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{33}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StepResult) GetStepId() string {
@@ -4589,7 +4644,7 @@ type Withheld struct {
 
 func (x *Withheld) Reset() {
 	*x = Withheld{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[34]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4601,7 +4656,7 @@ func (x *Withheld) String() string {
 func (*Withheld) ProtoMessage() {}
 
 func (x *Withheld) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[34]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4614,7 +4669,7 @@ func (x *Withheld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Withheld.ProtoReflect.Descriptor instead.
 func (*Withheld) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{34}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Withheld) GetStepId() string {
@@ -4678,7 +4733,7 @@ type PrerequisiteResult struct {
 
 func (x *PrerequisiteResult) Reset() {
 	*x = PrerequisiteResult{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[35]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4690,7 +4745,7 @@ func (x *PrerequisiteResult) String() string {
 func (*PrerequisiteResult) ProtoMessage() {}
 
 func (x *PrerequisiteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[35]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4703,7 +4758,7 @@ func (x *PrerequisiteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrerequisiteResult.ProtoReflect.Descriptor instead.
 func (*PrerequisiteResult) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{35}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PrerequisiteResult) GetCluster() string {
@@ -4783,7 +4838,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[36]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4795,7 +4850,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[36]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4808,7 +4863,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{36}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Failure) GetReason() string {
@@ -4861,7 +4916,7 @@ type Cause struct {
 
 func (x *Cause) Reset() {
 	*x = Cause{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[37]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +4928,7 @@ func (x *Cause) String() string {
 func (*Cause) ProtoMessage() {}
 
 func (x *Cause) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[37]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +4941,7 @@ func (x *Cause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cause.ProtoReflect.Descriptor instead.
 func (*Cause) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{37}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Cause) GetField() string {
@@ -4975,7 +5030,7 @@ type RunSummary struct {
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[38]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4987,7 +5042,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[38]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5000,7 +5055,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{38}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RunSummary) GetVerdict() Verdict {
@@ -5180,7 +5235,7 @@ type DeletedData struct {
 
 func (x *DeletedData) Reset() {
 	*x = DeletedData{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[39]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5192,7 +5247,7 @@ func (x *DeletedData) String() string {
 func (*DeletedData) ProtoMessage() {}
 
 func (x *DeletedData) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[39]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5205,7 +5260,7 @@ func (x *DeletedData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedData.ProtoReflect.Descriptor instead.
 func (*DeletedData) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{39}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DeletedData) GetCluster() string {
@@ -5245,7 +5300,7 @@ type ClusterState struct {
 
 func (x *ClusterState) Reset() {
 	*x = ClusterState{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[40]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5257,7 +5312,7 @@ func (x *ClusterState) String() string {
 func (*ClusterState) ProtoMessage() {}
 
 func (x *ClusterState) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[40]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5270,7 +5325,7 @@ func (x *ClusterState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterState.ProtoReflect.Descriptor instead.
 func (*ClusterState) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{40}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ClusterState) GetCluster() string {
@@ -5331,7 +5386,7 @@ type SummaryRow struct {
 
 func (x *SummaryRow) Reset() {
 	*x = SummaryRow{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[41]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5343,7 +5398,7 @@ func (x *SummaryRow) String() string {
 func (*SummaryRow) ProtoMessage() {}
 
 func (x *SummaryRow) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[41]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5356,7 +5411,7 @@ func (x *SummaryRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummaryRow.ProtoReflect.Descriptor instead.
 func (*SummaryRow) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{41}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SummaryRow) GetStepId() string {
@@ -5450,7 +5505,7 @@ type WatchRunRequest struct {
 
 func (x *WatchRunRequest) Reset() {
 	*x = WatchRunRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[42]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5462,7 +5517,7 @@ func (x *WatchRunRequest) String() string {
 func (*WatchRunRequest) ProtoMessage() {}
 
 func (x *WatchRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[42]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5475,7 +5530,7 @@ func (x *WatchRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRunRequest.ProtoReflect.Descriptor instead.
 func (*WatchRunRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{42}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *WatchRunRequest) GetRunId() string {
@@ -5503,7 +5558,7 @@ type WatchRunResponse struct {
 
 func (x *WatchRunResponse) Reset() {
 	*x = WatchRunResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[43]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5515,7 +5570,7 @@ func (x *WatchRunResponse) String() string {
 func (*WatchRunResponse) ProtoMessage() {}
 
 func (x *WatchRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[43]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5528,7 +5583,7 @@ func (x *WatchRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRunResponse.ProtoReflect.Descriptor instead.
 func (*WatchRunResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{43}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *WatchRunResponse) GetEvent() *ExecuteResponse {
@@ -5572,7 +5627,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[44]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5584,7 +5639,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[44]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5597,7 +5652,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{44}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListRunsRequest) GetPageSize() uint32 {
@@ -5690,7 +5745,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[45]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5702,7 +5757,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[45]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5715,7 +5770,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{45}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListRunsResponse) GetRuns() []*RunInfo {
@@ -5745,7 +5800,7 @@ type GetRunRequest struct {
 
 func (x *GetRunRequest) Reset() {
 	*x = GetRunRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[46]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5757,7 +5812,7 @@ func (x *GetRunRequest) String() string {
 func (*GetRunRequest) ProtoMessage() {}
 
 func (x *GetRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[46]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5770,7 +5825,7 @@ func (x *GetRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRunRequest.ProtoReflect.Descriptor instead.
 func (*GetRunRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{46}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetRunRequest) GetRunId() string {
@@ -5809,7 +5864,7 @@ type GetRunResponse struct {
 
 func (x *GetRunResponse) Reset() {
 	*x = GetRunResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[47]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5821,7 +5876,7 @@ func (x *GetRunResponse) String() string {
 func (*GetRunResponse) ProtoMessage() {}
 
 func (x *GetRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[47]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5834,7 +5889,7 @@ func (x *GetRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRunResponse.ProtoReflect.Descriptor instead.
 func (*GetRunResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{47}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GetRunResponse) GetRun() *RunInfo {
@@ -5886,7 +5941,7 @@ type CancelRunRequest struct {
 
 func (x *CancelRunRequest) Reset() {
 	*x = CancelRunRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[48]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5898,7 +5953,7 @@ func (x *CancelRunRequest) String() string {
 func (*CancelRunRequest) ProtoMessage() {}
 
 func (x *CancelRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[48]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5911,7 +5966,7 @@ func (x *CancelRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRunRequest.ProtoReflect.Descriptor instead.
 func (*CancelRunRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{48}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CancelRunRequest) GetRunId() string {
@@ -5939,7 +5994,7 @@ type CancelRunResponse struct {
 
 func (x *CancelRunResponse) Reset() {
 	*x = CancelRunResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[49]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5951,7 +6006,7 @@ func (x *CancelRunResponse) String() string {
 func (*CancelRunResponse) ProtoMessage() {}
 
 func (x *CancelRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[49]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5964,7 +6019,7 @@ func (x *CancelRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRunResponse.ProtoReflect.Descriptor instead.
 func (*CancelRunResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{49}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CancelRunResponse) GetRun() *RunInfo {
@@ -5985,7 +6040,7 @@ type GetRequestRequest struct {
 
 func (x *GetRequestRequest) Reset() {
 	*x = GetRequestRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[50]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5997,7 +6052,7 @@ func (x *GetRequestRequest) String() string {
 func (*GetRequestRequest) ProtoMessage() {}
 
 func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[50]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6010,7 +6065,7 @@ func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequestRequest.ProtoReflect.Descriptor instead.
 func (*GetRequestRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{50}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetRequestRequest) GetRequestId() string {
@@ -6031,7 +6086,7 @@ type GetRequestResponse struct {
 
 func (x *GetRequestResponse) Reset() {
 	*x = GetRequestResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[51]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6043,7 +6098,7 @@ func (x *GetRequestResponse) String() string {
 func (*GetRequestResponse) ProtoMessage() {}
 
 func (x *GetRequestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[51]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6056,7 +6111,7 @@ func (x *GetRequestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequestResponse.ProtoReflect.Descriptor instead.
 func (*GetRequestResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{51}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetRequestResponse) GetRequest() *RequestInfo {
@@ -6082,7 +6137,7 @@ type CancelRequestRequest struct {
 
 func (x *CancelRequestRequest) Reset() {
 	*x = CancelRequestRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[52]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6094,7 +6149,7 @@ func (x *CancelRequestRequest) String() string {
 func (*CancelRequestRequest) ProtoMessage() {}
 
 func (x *CancelRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[52]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6107,7 +6162,7 @@ func (x *CancelRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequestRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{52}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CancelRequestRequest) GetRequestId() string {
@@ -6142,7 +6197,7 @@ type CancelRequestResponse struct {
 
 func (x *CancelRequestResponse) Reset() {
 	*x = CancelRequestResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[53]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6154,7 +6209,7 @@ func (x *CancelRequestResponse) String() string {
 func (*CancelRequestResponse) ProtoMessage() {}
 
 func (x *CancelRequestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[53]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6167,7 +6222,7 @@ func (x *CancelRequestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestResponse.ProtoReflect.Descriptor instead.
 func (*CancelRequestResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{53}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CancelRequestResponse) GetRequest() *RequestInfo {
@@ -6192,7 +6247,7 @@ type RequestInfo struct {
 
 func (x *RequestInfo) Reset() {
 	*x = RequestInfo{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[54]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6204,7 +6259,7 @@ func (x *RequestInfo) String() string {
 func (*RequestInfo) ProtoMessage() {}
 
 func (x *RequestInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[54]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6217,7 +6272,7 @@ func (x *RequestInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestInfo.ProtoReflect.Descriptor instead.
 func (*RequestInfo) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{54}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RequestInfo) GetState() RequestState {
@@ -6250,7 +6305,7 @@ type ExecutorServiceGetCapabilitiesRequest struct {
 
 func (x *ExecutorServiceGetCapabilitiesRequest) Reset() {
 	*x = ExecutorServiceGetCapabilitiesRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[55]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6262,7 +6317,7 @@ func (x *ExecutorServiceGetCapabilitiesRequest) String() string {
 func (*ExecutorServiceGetCapabilitiesRequest) ProtoMessage() {}
 
 func (x *ExecutorServiceGetCapabilitiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[55]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6275,7 +6330,7 @@ func (x *ExecutorServiceGetCapabilitiesRequest) ProtoReflect() protoreflect.Mess
 
 // Deprecated: Use ExecutorServiceGetCapabilitiesRequest.ProtoReflect.Descriptor instead.
 func (*ExecutorServiceGetCapabilitiesRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{55}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{56}
 }
 
 // Version, features and limits of an executor, and the clusters that it can reach.
@@ -6307,7 +6362,7 @@ type ExecutorServiceGetCapabilitiesResponse struct {
 
 func (x *ExecutorServiceGetCapabilitiesResponse) Reset() {
 	*x = ExecutorServiceGetCapabilitiesResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[56]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6319,7 +6374,7 @@ func (x *ExecutorServiceGetCapabilitiesResponse) String() string {
 func (*ExecutorServiceGetCapabilitiesResponse) ProtoMessage() {}
 
 func (x *ExecutorServiceGetCapabilitiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[56]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6332,7 +6387,7 @@ func (x *ExecutorServiceGetCapabilitiesResponse) ProtoReflect() protoreflect.Mes
 
 // Deprecated: Use ExecutorServiceGetCapabilitiesResponse.ProtoReflect.Descriptor instead.
 func (*ExecutorServiceGetCapabilitiesResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{56}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ExecutorServiceGetCapabilitiesResponse) GetVersion() string {
@@ -6444,7 +6499,7 @@ type RunInfo struct {
 
 func (x *RunInfo) Reset() {
 	*x = RunInfo{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[57]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6456,7 +6511,7 @@ func (x *RunInfo) String() string {
 func (*RunInfo) ProtoMessage() {}
 
 func (x *RunInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[57]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6469,7 +6524,7 @@ func (x *RunInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunInfo.ProtoReflect.Descriptor instead.
 func (*RunInfo) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{57}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RunInfo) GetRunId() string {
@@ -6615,7 +6670,7 @@ type FieldOwner struct {
 
 func (x *FieldOwner) Reset() {
 	*x = FieldOwner{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[58]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6627,7 +6682,7 @@ func (x *FieldOwner) String() string {
 func (*FieldOwner) ProtoMessage() {}
 
 func (x *FieldOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[58]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6640,7 +6695,7 @@ func (x *FieldOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldOwner.ProtoReflect.Descriptor instead.
 func (*FieldOwner) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{58}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FieldOwner) GetManager() string {
@@ -6739,7 +6794,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\"(\n" +
 	"\x0eFollowUpRevert\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"\x89\x04\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"\x8c\x04\n" +
 	"\n" +
 	"PlanSource\x12\x1a\n" +
 	"\bclusters\x18\x01 \x03(\tR\bclusters\x122\n" +
@@ -6753,10 +6808,13 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\thas_needs\x18\b \x01(\bR\bhasNeeds\x12+\n" +
 	"\x11provided_webhooks\x18\t \x03(\tR\x10providedWebhooks\x12%\n" +
 	"\x0erequest_digest\x18\n" +
-	" \x01(\fR\rrequestDigest\x12#\n" +
-	"\vlast_run_id\x18\v \x01(\tH\x01R\tlastRunId\x88\x01\x01B\r\n" +
-	"\v_is_installB\x0e\n" +
-	"\f_last_run_id\"x\n" +
+	" \x01(\fR\rrequestDigest\x126\n" +
+	"\n" +
+	"known_runs\x18\v \x03(\v2\x17.switchyard.v1.KnownRunR\tknownRunsB\r\n" +
+	"\v_is_install\";\n" +
+	"\bKnownRun\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x15\n" +
+	"\x06run_id\x18\x02 \x01(\tR\x05runId\"x\n" +
 	"\vProvidedCrd\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1f\n" +
@@ -7303,7 +7361,7 @@ func file_switchyard_v1_executor_service_proto_rawDescGZIP() []byte {
 }
 
 var file_switchyard_v1_executor_service_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_switchyard_v1_executor_service_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_switchyard_v1_executor_service_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_switchyard_v1_executor_service_proto_goTypes = []any{
 	(RequestState)(0),                              // 0: switchyard.v1.RequestState
 	(Outcome)(0),                                   // 1: switchyard.v1.Outcome
@@ -7325,255 +7383,257 @@ var file_switchyard_v1_executor_service_proto_goTypes = []any{
 	(*SparedObject)(nil),                           // 17: switchyard.v1.SparedObject
 	(*FollowUpRevert)(nil),                         // 18: switchyard.v1.FollowUpRevert
 	(*PlanSource)(nil),                             // 19: switchyard.v1.PlanSource
-	(*ProvidedCrd)(nil),                            // 20: switchyard.v1.ProvidedCrd
-	(*RenderedChart)(nil),                          // 21: switchyard.v1.RenderedChart
-	(*HelmRelease)(nil),                            // 22: switchyard.v1.HelmRelease
-	(*StoredPlan)(nil),                             // 23: switchyard.v1.StoredPlan
-	(*NamedDeployment)(nil),                        // 24: switchyard.v1.NamedDeployment
-	(*StoredRevision)(nil),                         // 25: switchyard.v1.StoredRevision
-	(*Expectation)(nil),                            // 26: switchyard.v1.Expectation
-	(*Start)(nil),                                  // 27: switchyard.v1.Start
-	(*ClusterAccess)(nil),                          // 28: switchyard.v1.ClusterAccess
-	(*Cancel)(nil),                                 // 29: switchyard.v1.Cancel
-	(*ExecuteResponse)(nil),                        // 30: switchyard.v1.ExecuteResponse
-	(*ContainerOutput)(nil),                        // 31: switchyard.v1.ContainerOutput
-	(*RunResumed)(nil),                             // 32: switchyard.v1.RunResumed
-	(*LeftOver)(nil),                               // 33: switchyard.v1.LeftOver
-	(*KeptObject)(nil),                             // 34: switchyard.v1.KeptObject
-	(*RunStarted)(nil),                             // 35: switchyard.v1.RunStarted
-	(*ClusterInfo)(nil),                            // 36: switchyard.v1.ClusterInfo
-	(*StepStarted)(nil),                            // 37: switchyard.v1.StepStarted
-	(*StepProgress)(nil),                           // 38: switchyard.v1.StepProgress
-	(*TargetResult)(nil),                           // 39: switchyard.v1.TargetResult
-	(*HookResult)(nil),                             // 40: switchyard.v1.HookResult
-	(*ObjectRef)(nil),                              // 41: switchyard.v1.ObjectRef
-	(*FieldDiff)(nil),                              // 42: switchyard.v1.FieldDiff
-	(*StepResult)(nil),                             // 43: switchyard.v1.StepResult
-	(*Withheld)(nil),                               // 44: switchyard.v1.Withheld
-	(*PrerequisiteResult)(nil),                     // 45: switchyard.v1.PrerequisiteResult
-	(*Failure)(nil),                                // 46: switchyard.v1.Failure
-	(*Cause)(nil),                                  // 47: switchyard.v1.Cause
-	(*RunSummary)(nil),                             // 48: switchyard.v1.RunSummary
-	(*DeletedData)(nil),                            // 49: switchyard.v1.DeletedData
-	(*ClusterState)(nil),                           // 50: switchyard.v1.ClusterState
-	(*SummaryRow)(nil),                             // 51: switchyard.v1.SummaryRow
-	(*WatchRunRequest)(nil),                        // 52: switchyard.v1.WatchRunRequest
-	(*WatchRunResponse)(nil),                       // 53: switchyard.v1.WatchRunResponse
-	(*ListRunsRequest)(nil),                        // 54: switchyard.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),                       // 55: switchyard.v1.ListRunsResponse
-	(*GetRunRequest)(nil),                          // 56: switchyard.v1.GetRunRequest
-	(*GetRunResponse)(nil),                         // 57: switchyard.v1.GetRunResponse
-	(*CancelRunRequest)(nil),                       // 58: switchyard.v1.CancelRunRequest
-	(*CancelRunResponse)(nil),                      // 59: switchyard.v1.CancelRunResponse
-	(*GetRequestRequest)(nil),                      // 60: switchyard.v1.GetRequestRequest
-	(*GetRequestResponse)(nil),                     // 61: switchyard.v1.GetRequestResponse
-	(*CancelRequestRequest)(nil),                   // 62: switchyard.v1.CancelRequestRequest
-	(*CancelRequestResponse)(nil),                  // 63: switchyard.v1.CancelRequestResponse
-	(*RequestInfo)(nil),                            // 64: switchyard.v1.RequestInfo
-	(*ExecutorServiceGetCapabilitiesRequest)(nil),  // 65: switchyard.v1.ExecutorServiceGetCapabilitiesRequest
-	(*ExecutorServiceGetCapabilitiesResponse)(nil), // 66: switchyard.v1.ExecutorServiceGetCapabilitiesResponse
-	(*RunInfo)(nil),                                // 67: switchyard.v1.RunInfo
-	(*FieldOwner)(nil),                             // 68: switchyard.v1.FieldOwner
-	nil,                                            // 69: switchyard.v1.DeployRequest.LabelsEntry
-	nil,                                            // 70: switchyard.v1.Start.LabelsEntry
-	nil,                                            // 71: switchyard.v1.RunStarted.LabelsEntry
-	nil,                                            // 72: switchyard.v1.RunSummary.CountsEntry
-	nil,                                            // 73: switchyard.v1.RunSummary.StandingsEntry
-	nil,                                            // 74: switchyard.v1.ListRunsRequest.LabelsEntry
-	nil,                                            // 75: switchyard.v1.RunInfo.LabelsEntry
-	(*PlanRequest)(nil),                            // 76: switchyard.v1.PlanRequest
-	(*durationpb.Duration)(nil),                    // 77: google.protobuf.Duration
-	(*Problem)(nil),                                // 78: switchyard.v1.Problem
-	(*Warning)(nil),                                // 79: switchyard.v1.Warning
-	(*PlanHeader)(nil),                             // 80: switchyard.v1.PlanHeader
-	(*PlanStep)(nil),                               // 81: switchyard.v1.PlanStep
-	(*PlanTrailer)(nil),                            // 82: switchyard.v1.PlanTrailer
-	(*EncodedPart)(nil),                            // 83: switchyard.v1.EncodedPart
-	(*ChartLookup)(nil),                            // 84: switchyard.v1.ChartLookup
-	(*timestamppb.Timestamp)(nil),                  // 85: google.protobuf.Timestamp
-	(*ObjectIdentity)(nil),                         // 86: switchyard.v1.ObjectIdentity
-	(Prune)(0),                                     // 87: switchyard.v1.Prune
-	(OnFailure)(0),                                 // 88: switchyard.v1.OnFailure
-	(OnDisconnect)(0),                              // 89: switchyard.v1.OnDisconnect
-	(Hooks)(0),                                     // 90: switchyard.v1.Hooks
-	(Logs)(0),                                      // 91: switchyard.v1.Logs
-	(*NamedOption)(nil),                            // 92: switchyard.v1.NamedOption
-	(Operation)(0),                                 // 93: switchyard.v1.Operation
-	(*DesignRef)(nil),                              // 94: switchyard.v1.DesignRef
-	(*RunOptions)(nil),                             // 95: switchyard.v1.RunOptions
-	(*Component)(nil),                              // 96: switchyard.v1.Component
-	(*Chart)(nil),                                  // 97: switchyard.v1.Chart
+	(*KnownRun)(nil),                               // 20: switchyard.v1.KnownRun
+	(*ProvidedCrd)(nil),                            // 21: switchyard.v1.ProvidedCrd
+	(*RenderedChart)(nil),                          // 22: switchyard.v1.RenderedChart
+	(*HelmRelease)(nil),                            // 23: switchyard.v1.HelmRelease
+	(*StoredPlan)(nil),                             // 24: switchyard.v1.StoredPlan
+	(*NamedDeployment)(nil),                        // 25: switchyard.v1.NamedDeployment
+	(*StoredRevision)(nil),                         // 26: switchyard.v1.StoredRevision
+	(*Expectation)(nil),                            // 27: switchyard.v1.Expectation
+	(*Start)(nil),                                  // 28: switchyard.v1.Start
+	(*ClusterAccess)(nil),                          // 29: switchyard.v1.ClusterAccess
+	(*Cancel)(nil),                                 // 30: switchyard.v1.Cancel
+	(*ExecuteResponse)(nil),                        // 31: switchyard.v1.ExecuteResponse
+	(*ContainerOutput)(nil),                        // 32: switchyard.v1.ContainerOutput
+	(*RunResumed)(nil),                             // 33: switchyard.v1.RunResumed
+	(*LeftOver)(nil),                               // 34: switchyard.v1.LeftOver
+	(*KeptObject)(nil),                             // 35: switchyard.v1.KeptObject
+	(*RunStarted)(nil),                             // 36: switchyard.v1.RunStarted
+	(*ClusterInfo)(nil),                            // 37: switchyard.v1.ClusterInfo
+	(*StepStarted)(nil),                            // 38: switchyard.v1.StepStarted
+	(*StepProgress)(nil),                           // 39: switchyard.v1.StepProgress
+	(*TargetResult)(nil),                           // 40: switchyard.v1.TargetResult
+	(*HookResult)(nil),                             // 41: switchyard.v1.HookResult
+	(*ObjectRef)(nil),                              // 42: switchyard.v1.ObjectRef
+	(*FieldDiff)(nil),                              // 43: switchyard.v1.FieldDiff
+	(*StepResult)(nil),                             // 44: switchyard.v1.StepResult
+	(*Withheld)(nil),                               // 45: switchyard.v1.Withheld
+	(*PrerequisiteResult)(nil),                     // 46: switchyard.v1.PrerequisiteResult
+	(*Failure)(nil),                                // 47: switchyard.v1.Failure
+	(*Cause)(nil),                                  // 48: switchyard.v1.Cause
+	(*RunSummary)(nil),                             // 49: switchyard.v1.RunSummary
+	(*DeletedData)(nil),                            // 50: switchyard.v1.DeletedData
+	(*ClusterState)(nil),                           // 51: switchyard.v1.ClusterState
+	(*SummaryRow)(nil),                             // 52: switchyard.v1.SummaryRow
+	(*WatchRunRequest)(nil),                        // 53: switchyard.v1.WatchRunRequest
+	(*WatchRunResponse)(nil),                       // 54: switchyard.v1.WatchRunResponse
+	(*ListRunsRequest)(nil),                        // 55: switchyard.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),                       // 56: switchyard.v1.ListRunsResponse
+	(*GetRunRequest)(nil),                          // 57: switchyard.v1.GetRunRequest
+	(*GetRunResponse)(nil),                         // 58: switchyard.v1.GetRunResponse
+	(*CancelRunRequest)(nil),                       // 59: switchyard.v1.CancelRunRequest
+	(*CancelRunResponse)(nil),                      // 60: switchyard.v1.CancelRunResponse
+	(*GetRequestRequest)(nil),                      // 61: switchyard.v1.GetRequestRequest
+	(*GetRequestResponse)(nil),                     // 62: switchyard.v1.GetRequestResponse
+	(*CancelRequestRequest)(nil),                   // 63: switchyard.v1.CancelRequestRequest
+	(*CancelRequestResponse)(nil),                  // 64: switchyard.v1.CancelRequestResponse
+	(*RequestInfo)(nil),                            // 65: switchyard.v1.RequestInfo
+	(*ExecutorServiceGetCapabilitiesRequest)(nil),  // 66: switchyard.v1.ExecutorServiceGetCapabilitiesRequest
+	(*ExecutorServiceGetCapabilitiesResponse)(nil), // 67: switchyard.v1.ExecutorServiceGetCapabilitiesResponse
+	(*RunInfo)(nil),                                // 68: switchyard.v1.RunInfo
+	(*FieldOwner)(nil),                             // 69: switchyard.v1.FieldOwner
+	nil,                                            // 70: switchyard.v1.DeployRequest.LabelsEntry
+	nil,                                            // 71: switchyard.v1.Start.LabelsEntry
+	nil,                                            // 72: switchyard.v1.RunStarted.LabelsEntry
+	nil,                                            // 73: switchyard.v1.RunSummary.CountsEntry
+	nil,                                            // 74: switchyard.v1.RunSummary.StandingsEntry
+	nil,                                            // 75: switchyard.v1.ListRunsRequest.LabelsEntry
+	nil,                                            // 76: switchyard.v1.RunInfo.LabelsEntry
+	(*PlanRequest)(nil),                            // 77: switchyard.v1.PlanRequest
+	(*durationpb.Duration)(nil),                    // 78: google.protobuf.Duration
+	(*Problem)(nil),                                // 79: switchyard.v1.Problem
+	(*Warning)(nil),                                // 80: switchyard.v1.Warning
+	(*PlanHeader)(nil),                             // 81: switchyard.v1.PlanHeader
+	(*PlanStep)(nil),                               // 82: switchyard.v1.PlanStep
+	(*PlanTrailer)(nil),                            // 83: switchyard.v1.PlanTrailer
+	(*EncodedPart)(nil),                            // 84: switchyard.v1.EncodedPart
+	(*ChartLookup)(nil),                            // 85: switchyard.v1.ChartLookup
+	(*timestamppb.Timestamp)(nil),                  // 86: google.protobuf.Timestamp
+	(*ObjectIdentity)(nil),                         // 87: switchyard.v1.ObjectIdentity
+	(Prune)(0),                                     // 88: switchyard.v1.Prune
+	(OnFailure)(0),                                 // 89: switchyard.v1.OnFailure
+	(OnDisconnect)(0),                              // 90: switchyard.v1.OnDisconnect
+	(Hooks)(0),                                     // 91: switchyard.v1.Hooks
+	(Logs)(0),                                      // 92: switchyard.v1.Logs
+	(*NamedOption)(nil),                            // 93: switchyard.v1.NamedOption
+	(Operation)(0),                                 // 94: switchyard.v1.Operation
+	(*DesignRef)(nil),                              // 95: switchyard.v1.DesignRef
+	(*RunOptions)(nil),                             // 96: switchyard.v1.RunOptions
+	(*Component)(nil),                              // 97: switchyard.v1.Component
+	(*Chart)(nil),                                  // 98: switchyard.v1.Chart
 }
 var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
-	76,  // 0: switchyard.v1.DeployRequest.plan:type_name -> switchyard.v1.PlanRequest
-	28,  // 1: switchyard.v1.DeployRequest.access:type_name -> switchyard.v1.ClusterAccess
-	69,  // 2: switchyard.v1.DeployRequest.labels:type_name -> switchyard.v1.DeployRequest.LabelsEntry
-	77,  // 3: switchyard.v1.DeployRequest.age:type_name -> google.protobuf.Duration
-	23,  // 4: switchyard.v1.DeployRequest.rollback:type_name -> switchyard.v1.StoredPlan
-	23,  // 5: switchyard.v1.DeployRequest.repair:type_name -> switchyard.v1.StoredPlan
+	77,  // 0: switchyard.v1.DeployRequest.plan:type_name -> switchyard.v1.PlanRequest
+	29,  // 1: switchyard.v1.DeployRequest.access:type_name -> switchyard.v1.ClusterAccess
+	70,  // 2: switchyard.v1.DeployRequest.labels:type_name -> switchyard.v1.DeployRequest.LabelsEntry
+	78,  // 3: switchyard.v1.DeployRequest.age:type_name -> google.protobuf.Duration
+	24,  // 4: switchyard.v1.DeployRequest.rollback:type_name -> switchyard.v1.StoredPlan
+	24,  // 5: switchyard.v1.DeployRequest.repair:type_name -> switchyard.v1.StoredPlan
 	15,  // 6: switchyard.v1.DeployRequest.follow_up:type_name -> switchyard.v1.FollowUp
-	30,  // 7: switchyard.v1.DeployResponse.event:type_name -> switchyard.v1.ExecuteResponse
+	31,  // 7: switchyard.v1.DeployResponse.event:type_name -> switchyard.v1.ExecuteResponse
 	12,  // 8: switchyard.v1.DeployResponse.rollout:type_name -> switchyard.v1.RolloutStarted
-	78,  // 9: switchyard.v1.DeployResponse.problem:type_name -> switchyard.v1.Problem
-	79,  // 10: switchyard.v1.RolloutStarted.plan_warnings:type_name -> switchyard.v1.Warning
-	80,  // 11: switchyard.v1.ExecuteRequest.header:type_name -> switchyard.v1.PlanHeader
-	81,  // 12: switchyard.v1.ExecuteRequest.step:type_name -> switchyard.v1.PlanStep
-	82,  // 13: switchyard.v1.ExecuteRequest.trailer:type_name -> switchyard.v1.PlanTrailer
-	28,  // 14: switchyard.v1.ExecuteRequest.cluster:type_name -> switchyard.v1.ClusterAccess
-	29,  // 15: switchyard.v1.ExecuteRequest.cancel:type_name -> switchyard.v1.Cancel
-	83,  // 16: switchyard.v1.ExecuteRequest.encoded:type_name -> switchyard.v1.EncodedPart
-	27,  // 17: switchyard.v1.ExecuteRequest.start:type_name -> switchyard.v1.Start
-	26,  // 18: switchyard.v1.ExecuteRequest.expect:type_name -> switchyard.v1.Expectation
-	23,  // 19: switchyard.v1.ExecuteRequest.stored:type_name -> switchyard.v1.StoredPlan
+	79,  // 9: switchyard.v1.DeployResponse.problem:type_name -> switchyard.v1.Problem
+	80,  // 10: switchyard.v1.RolloutStarted.plan_warnings:type_name -> switchyard.v1.Warning
+	81,  // 11: switchyard.v1.ExecuteRequest.header:type_name -> switchyard.v1.PlanHeader
+	82,  // 12: switchyard.v1.ExecuteRequest.step:type_name -> switchyard.v1.PlanStep
+	83,  // 13: switchyard.v1.ExecuteRequest.trailer:type_name -> switchyard.v1.PlanTrailer
+	29,  // 14: switchyard.v1.ExecuteRequest.cluster:type_name -> switchyard.v1.ClusterAccess
+	30,  // 15: switchyard.v1.ExecuteRequest.cancel:type_name -> switchyard.v1.Cancel
+	84,  // 16: switchyard.v1.ExecuteRequest.encoded:type_name -> switchyard.v1.EncodedPart
+	28,  // 17: switchyard.v1.ExecuteRequest.start:type_name -> switchyard.v1.Start
+	27,  // 18: switchyard.v1.ExecuteRequest.expect:type_name -> switchyard.v1.Expectation
+	24,  // 19: switchyard.v1.ExecuteRequest.stored:type_name -> switchyard.v1.StoredPlan
 	19,  // 20: switchyard.v1.ExecuteRequest.source:type_name -> switchyard.v1.PlanSource
 	14,  // 21: switchyard.v1.ExecuteRequest.approval:type_name -> switchyard.v1.Approval
 	15,  // 22: switchyard.v1.ExecuteRequest.follow_up:type_name -> switchyard.v1.FollowUp
 	16,  // 23: switchyard.v1.FollowUp.prune:type_name -> switchyard.v1.FollowUpPrune
 	18,  // 24: switchyard.v1.FollowUp.revert:type_name -> switchyard.v1.FollowUpRevert
 	17,  // 25: switchyard.v1.FollowUpPrune.spare:type_name -> switchyard.v1.SparedObject
-	21,  // 26: switchyard.v1.PlanSource.chart:type_name -> switchyard.v1.RenderedChart
-	22,  // 27: switchyard.v1.PlanSource.replaces:type_name -> switchyard.v1.HelmRelease
-	20,  // 28: switchyard.v1.PlanSource.provided_crds:type_name -> switchyard.v1.ProvidedCrd
-	84,  // 29: switchyard.v1.RenderedChart.lookups:type_name -> switchyard.v1.ChartLookup
-	83,  // 30: switchyard.v1.HelmRelease.plan:type_name -> switchyard.v1.EncodedPart
-	21,  // 31: switchyard.v1.HelmRelease.chart:type_name -> switchyard.v1.RenderedChart
-	85,  // 32: switchyard.v1.HelmRelease.time:type_name -> google.protobuf.Timestamp
-	86,  // 33: switchyard.v1.HelmRelease.objects:type_name -> switchyard.v1.ObjectIdentity
-	87,  // 34: switchyard.v1.StoredPlan.prune:type_name -> switchyard.v1.Prune
-	88,  // 35: switchyard.v1.StoredPlan.on_failure:type_name -> switchyard.v1.OnFailure
-	89,  // 36: switchyard.v1.StoredPlan.on_disconnect:type_name -> switchyard.v1.OnDisconnect
-	90,  // 37: switchyard.v1.StoredPlan.hooks:type_name -> switchyard.v1.Hooks
-	25,  // 38: switchyard.v1.StoredPlan.revision:type_name -> switchyard.v1.StoredRevision
-	77,  // 39: switchyard.v1.StoredPlan.step_timeout:type_name -> google.protobuf.Duration
-	91,  // 40: switchyard.v1.StoredPlan.logs:type_name -> switchyard.v1.Logs
-	25,  // 41: switchyard.v1.StoredPlan.revisions:type_name -> switchyard.v1.StoredRevision
-	24,  // 42: switchyard.v1.StoredPlan.deployment:type_name -> switchyard.v1.NamedDeployment
-	70,  // 43: switchyard.v1.Start.labels:type_name -> switchyard.v1.Start.LabelsEntry
-	77,  // 44: switchyard.v1.Start.age:type_name -> google.protobuf.Duration
-	85,  // 45: switchyard.v1.ExecuteResponse.time:type_name -> google.protobuf.Timestamp
-	35,  // 46: switchyard.v1.ExecuteResponse.run_started:type_name -> switchyard.v1.RunStarted
-	37,  // 47: switchyard.v1.ExecuteResponse.step_started:type_name -> switchyard.v1.StepStarted
-	39,  // 48: switchyard.v1.ExecuteResponse.target_result:type_name -> switchyard.v1.TargetResult
-	43,  // 49: switchyard.v1.ExecuteResponse.step_result:type_name -> switchyard.v1.StepResult
-	48,  // 50: switchyard.v1.ExecuteResponse.summary:type_name -> switchyard.v1.RunSummary
-	38,  // 51: switchyard.v1.ExecuteResponse.step_progress:type_name -> switchyard.v1.StepProgress
-	33,  // 52: switchyard.v1.ExecuteResponse.left_over:type_name -> switchyard.v1.LeftOver
-	32,  // 53: switchyard.v1.ExecuteResponse.run_resumed:type_name -> switchyard.v1.RunResumed
-	39,  // 54: switchyard.v1.ExecuteResponse.recorded_hook:type_name -> switchyard.v1.TargetResult
-	39,  // 55: switchyard.v1.ExecuteResponse.no_longer_ready:type_name -> switchyard.v1.TargetResult
-	31,  // 56: switchyard.v1.ExecuteResponse.container_output:type_name -> switchyard.v1.ContainerOutput
-	92,  // 57: switchyard.v1.RunResumed.named_options:type_name -> switchyard.v1.NamedOption
-	41,  // 58: switchyard.v1.LeftOver.object:type_name -> switchyard.v1.ObjectRef
-	1,   // 59: switchyard.v1.LeftOver.outcome:type_name -> switchyard.v1.Outcome
-	3,   // 60: switchyard.v1.LeftOver.change:type_name -> switchyard.v1.Change
-	46,  // 61: switchyard.v1.LeftOver.error:type_name -> switchyard.v1.Failure
-	34,  // 62: switchyard.v1.LeftOver.kept:type_name -> switchyard.v1.KeptObject
-	92,  // 63: switchyard.v1.KeptObject.named_options:type_name -> switchyard.v1.NamedOption
-	36,  // 64: switchyard.v1.RunStarted.clusters:type_name -> switchyard.v1.ClusterInfo
-	93,  // 65: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
-	94,  // 66: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
-	95,  // 67: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
-	71,  // 68: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
-	79,  // 69: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
-	92,  // 70: switchyard.v1.RunStarted.named_options:type_name -> switchyard.v1.NamedOption
-	6,   // 71: switchyard.v1.StepProgress.readiness:type_name -> switchyard.v1.Readiness
-	1,   // 72: switchyard.v1.TargetResult.outcome:type_name -> switchyard.v1.Outcome
-	3,   // 73: switchyard.v1.TargetResult.change:type_name -> switchyard.v1.Change
-	46,  // 74: switchyard.v1.TargetResult.error:type_name -> switchyard.v1.Failure
-	77,  // 75: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
-	41,  // 76: switchyard.v1.TargetResult.object:type_name -> switchyard.v1.ObjectRef
-	6,   // 77: switchyard.v1.TargetResult.readiness:type_name -> switchyard.v1.Readiness
-	42,  // 78: switchyard.v1.TargetResult.diff:type_name -> switchyard.v1.FieldDiff
-	42,  // 79: switchyard.v1.TargetResult.altered:type_name -> switchyard.v1.FieldDiff
-	4,   // 80: switchyard.v1.TargetResult.evidence:type_name -> switchyard.v1.Evidence
-	5,   // 81: switchyard.v1.TargetResult.standing:type_name -> switchyard.v1.Standing
-	34,  // 82: switchyard.v1.TargetResult.kept:type_name -> switchyard.v1.KeptObject
-	40,  // 83: switchyard.v1.TargetResult.hook:type_name -> switchyard.v1.HookResult
-	46,  // 84: switchyard.v1.TargetResult.would_fail:type_name -> switchyard.v1.Failure
-	47,  // 85: switchyard.v1.TargetResult.container_log:type_name -> switchyard.v1.Cause
-	92,  // 86: switchyard.v1.TargetResult.named_options:type_name -> switchyard.v1.NamedOption
-	68,  // 87: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
-	96,  // 88: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
-	2,   // 89: switchyard.v1.StepResult.route:type_name -> switchyard.v1.Route
-	1,   // 90: switchyard.v1.StepResult.outcome:type_name -> switchyard.v1.Outcome
-	39,  // 91: switchyard.v1.StepResult.targets:type_name -> switchyard.v1.TargetResult
-	44,  // 92: switchyard.v1.StepResult.withheld:type_name -> switchyard.v1.Withheld
-	45,  // 93: switchyard.v1.StepResult.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	77,  // 94: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
-	46,  // 95: switchyard.v1.StepResult.error:type_name -> switchyard.v1.Failure
-	44,  // 96: switchyard.v1.StepResult.would_be_withheld:type_name -> switchyard.v1.Withheld
-	39,  // 97: switchyard.v1.StepResult.rolled_back:type_name -> switchyard.v1.TargetResult
-	46,  // 98: switchyard.v1.Withheld.root_error:type_name -> switchyard.v1.Failure
-	97,  // 99: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
-	1,   // 100: switchyard.v1.PrerequisiteResult.outcome:type_name -> switchyard.v1.Outcome
-	46,  // 101: switchyard.v1.PrerequisiteResult.error:type_name -> switchyard.v1.Failure
-	3,   // 102: switchyard.v1.PrerequisiteResult.change:type_name -> switchyard.v1.Change
-	92,  // 103: switchyard.v1.PrerequisiteResult.named_options:type_name -> switchyard.v1.NamedOption
-	47,  // 104: switchyard.v1.Failure.causes:type_name -> switchyard.v1.Cause
-	92,  // 105: switchyard.v1.Failure.named_options:type_name -> switchyard.v1.NamedOption
-	8,   // 106: switchyard.v1.RunSummary.verdict:type_name -> switchyard.v1.Verdict
-	72,  // 107: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
-	51,  // 108: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
-	77,  // 109: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
-	9,   // 110: switchyard.v1.RunSummary.cancelled_by:type_name -> switchyard.v1.CancelledBy
-	73,  // 111: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
-	7,   // 112: switchyard.v1.RunSummary.state:type_name -> switchyard.v1.DeploymentState
-	50,  // 113: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
-	49,  // 114: switchyard.v1.RunSummary.deleted_data:type_name -> switchyard.v1.DeletedData
-	92,  // 115: switchyard.v1.RunSummary.named_options:type_name -> switchyard.v1.NamedOption
-	41,  // 116: switchyard.v1.DeletedData.object:type_name -> switchyard.v1.ObjectRef
-	7,   // 117: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
-	2,   // 118: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
-	1,   // 119: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
-	45,  // 120: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	6,   // 121: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
-	30,  // 122: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
-	74,  // 123: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
-	8,   // 124: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
-	67,  // 125: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
-	67,  // 126: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
-	80,  // 127: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
-	48,  // 128: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
-	81,  // 129: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
-	67,  // 130: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
-	64,  // 131: switchyard.v1.GetRequestResponse.request:type_name -> switchyard.v1.RequestInfo
-	28,  // 132: switchyard.v1.CancelRequestRequest.access:type_name -> switchyard.v1.ClusterAccess
-	64,  // 133: switchyard.v1.CancelRequestResponse.request:type_name -> switchyard.v1.RequestInfo
-	0,   // 134: switchyard.v1.RequestInfo.state:type_name -> switchyard.v1.RequestState
-	67,  // 135: switchyard.v1.RequestInfo.run:type_name -> switchyard.v1.RunInfo
-	94,  // 136: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
-	93,  // 137: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
-	85,  // 138: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
-	85,  // 139: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
-	8,   // 140: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
-	75,  // 141: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
-	7,   // 142: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
-	85,  // 143: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
-	10,  // 144: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
-	13,  // 145: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
-	13,  // 146: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
-	52,  // 147: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
-	54,  // 148: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
-	56,  // 149: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
-	58,  // 150: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
-	60,  // 151: switchyard.v1.ExecutorService.GetRequest:input_type -> switchyard.v1.GetRequestRequest
-	62,  // 152: switchyard.v1.ExecutorService.CancelRequest:input_type -> switchyard.v1.CancelRequestRequest
-	65,  // 153: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
-	11,  // 154: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
-	30,  // 155: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
-	30,  // 156: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
-	53,  // 157: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
-	55,  // 158: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
-	57,  // 159: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
-	59,  // 160: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
-	61,  // 161: switchyard.v1.ExecutorService.GetRequest:output_type -> switchyard.v1.GetRequestResponse
-	63,  // 162: switchyard.v1.ExecutorService.CancelRequest:output_type -> switchyard.v1.CancelRequestResponse
-	66,  // 163: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
-	154, // [154:164] is the sub-list for method output_type
-	144, // [144:154] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	22,  // 26: switchyard.v1.PlanSource.chart:type_name -> switchyard.v1.RenderedChart
+	23,  // 27: switchyard.v1.PlanSource.replaces:type_name -> switchyard.v1.HelmRelease
+	21,  // 28: switchyard.v1.PlanSource.provided_crds:type_name -> switchyard.v1.ProvidedCrd
+	20,  // 29: switchyard.v1.PlanSource.known_runs:type_name -> switchyard.v1.KnownRun
+	85,  // 30: switchyard.v1.RenderedChart.lookups:type_name -> switchyard.v1.ChartLookup
+	84,  // 31: switchyard.v1.HelmRelease.plan:type_name -> switchyard.v1.EncodedPart
+	22,  // 32: switchyard.v1.HelmRelease.chart:type_name -> switchyard.v1.RenderedChart
+	86,  // 33: switchyard.v1.HelmRelease.time:type_name -> google.protobuf.Timestamp
+	87,  // 34: switchyard.v1.HelmRelease.objects:type_name -> switchyard.v1.ObjectIdentity
+	88,  // 35: switchyard.v1.StoredPlan.prune:type_name -> switchyard.v1.Prune
+	89,  // 36: switchyard.v1.StoredPlan.on_failure:type_name -> switchyard.v1.OnFailure
+	90,  // 37: switchyard.v1.StoredPlan.on_disconnect:type_name -> switchyard.v1.OnDisconnect
+	91,  // 38: switchyard.v1.StoredPlan.hooks:type_name -> switchyard.v1.Hooks
+	26,  // 39: switchyard.v1.StoredPlan.revision:type_name -> switchyard.v1.StoredRevision
+	78,  // 40: switchyard.v1.StoredPlan.step_timeout:type_name -> google.protobuf.Duration
+	92,  // 41: switchyard.v1.StoredPlan.logs:type_name -> switchyard.v1.Logs
+	26,  // 42: switchyard.v1.StoredPlan.revisions:type_name -> switchyard.v1.StoredRevision
+	25,  // 43: switchyard.v1.StoredPlan.deployment:type_name -> switchyard.v1.NamedDeployment
+	71,  // 44: switchyard.v1.Start.labels:type_name -> switchyard.v1.Start.LabelsEntry
+	78,  // 45: switchyard.v1.Start.age:type_name -> google.protobuf.Duration
+	86,  // 46: switchyard.v1.ExecuteResponse.time:type_name -> google.protobuf.Timestamp
+	36,  // 47: switchyard.v1.ExecuteResponse.run_started:type_name -> switchyard.v1.RunStarted
+	38,  // 48: switchyard.v1.ExecuteResponse.step_started:type_name -> switchyard.v1.StepStarted
+	40,  // 49: switchyard.v1.ExecuteResponse.target_result:type_name -> switchyard.v1.TargetResult
+	44,  // 50: switchyard.v1.ExecuteResponse.step_result:type_name -> switchyard.v1.StepResult
+	49,  // 51: switchyard.v1.ExecuteResponse.summary:type_name -> switchyard.v1.RunSummary
+	39,  // 52: switchyard.v1.ExecuteResponse.step_progress:type_name -> switchyard.v1.StepProgress
+	34,  // 53: switchyard.v1.ExecuteResponse.left_over:type_name -> switchyard.v1.LeftOver
+	33,  // 54: switchyard.v1.ExecuteResponse.run_resumed:type_name -> switchyard.v1.RunResumed
+	40,  // 55: switchyard.v1.ExecuteResponse.recorded_hook:type_name -> switchyard.v1.TargetResult
+	40,  // 56: switchyard.v1.ExecuteResponse.no_longer_ready:type_name -> switchyard.v1.TargetResult
+	32,  // 57: switchyard.v1.ExecuteResponse.container_output:type_name -> switchyard.v1.ContainerOutput
+	93,  // 58: switchyard.v1.RunResumed.named_options:type_name -> switchyard.v1.NamedOption
+	42,  // 59: switchyard.v1.LeftOver.object:type_name -> switchyard.v1.ObjectRef
+	1,   // 60: switchyard.v1.LeftOver.outcome:type_name -> switchyard.v1.Outcome
+	3,   // 61: switchyard.v1.LeftOver.change:type_name -> switchyard.v1.Change
+	47,  // 62: switchyard.v1.LeftOver.error:type_name -> switchyard.v1.Failure
+	35,  // 63: switchyard.v1.LeftOver.kept:type_name -> switchyard.v1.KeptObject
+	93,  // 64: switchyard.v1.KeptObject.named_options:type_name -> switchyard.v1.NamedOption
+	37,  // 65: switchyard.v1.RunStarted.clusters:type_name -> switchyard.v1.ClusterInfo
+	94,  // 66: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
+	95,  // 67: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
+	96,  // 68: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
+	72,  // 69: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
+	80,  // 70: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
+	93,  // 71: switchyard.v1.RunStarted.named_options:type_name -> switchyard.v1.NamedOption
+	6,   // 72: switchyard.v1.StepProgress.readiness:type_name -> switchyard.v1.Readiness
+	1,   // 73: switchyard.v1.TargetResult.outcome:type_name -> switchyard.v1.Outcome
+	3,   // 74: switchyard.v1.TargetResult.change:type_name -> switchyard.v1.Change
+	47,  // 75: switchyard.v1.TargetResult.error:type_name -> switchyard.v1.Failure
+	78,  // 76: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
+	42,  // 77: switchyard.v1.TargetResult.object:type_name -> switchyard.v1.ObjectRef
+	6,   // 78: switchyard.v1.TargetResult.readiness:type_name -> switchyard.v1.Readiness
+	43,  // 79: switchyard.v1.TargetResult.diff:type_name -> switchyard.v1.FieldDiff
+	43,  // 80: switchyard.v1.TargetResult.altered:type_name -> switchyard.v1.FieldDiff
+	4,   // 81: switchyard.v1.TargetResult.evidence:type_name -> switchyard.v1.Evidence
+	5,   // 82: switchyard.v1.TargetResult.standing:type_name -> switchyard.v1.Standing
+	35,  // 83: switchyard.v1.TargetResult.kept:type_name -> switchyard.v1.KeptObject
+	41,  // 84: switchyard.v1.TargetResult.hook:type_name -> switchyard.v1.HookResult
+	47,  // 85: switchyard.v1.TargetResult.would_fail:type_name -> switchyard.v1.Failure
+	48,  // 86: switchyard.v1.TargetResult.container_log:type_name -> switchyard.v1.Cause
+	93,  // 87: switchyard.v1.TargetResult.named_options:type_name -> switchyard.v1.NamedOption
+	69,  // 88: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
+	97,  // 89: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
+	2,   // 90: switchyard.v1.StepResult.route:type_name -> switchyard.v1.Route
+	1,   // 91: switchyard.v1.StepResult.outcome:type_name -> switchyard.v1.Outcome
+	40,  // 92: switchyard.v1.StepResult.targets:type_name -> switchyard.v1.TargetResult
+	45,  // 93: switchyard.v1.StepResult.withheld:type_name -> switchyard.v1.Withheld
+	46,  // 94: switchyard.v1.StepResult.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
+	78,  // 95: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
+	47,  // 96: switchyard.v1.StepResult.error:type_name -> switchyard.v1.Failure
+	45,  // 97: switchyard.v1.StepResult.would_be_withheld:type_name -> switchyard.v1.Withheld
+	40,  // 98: switchyard.v1.StepResult.rolled_back:type_name -> switchyard.v1.TargetResult
+	47,  // 99: switchyard.v1.Withheld.root_error:type_name -> switchyard.v1.Failure
+	98,  // 100: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
+	1,   // 101: switchyard.v1.PrerequisiteResult.outcome:type_name -> switchyard.v1.Outcome
+	47,  // 102: switchyard.v1.PrerequisiteResult.error:type_name -> switchyard.v1.Failure
+	3,   // 103: switchyard.v1.PrerequisiteResult.change:type_name -> switchyard.v1.Change
+	93,  // 104: switchyard.v1.PrerequisiteResult.named_options:type_name -> switchyard.v1.NamedOption
+	48,  // 105: switchyard.v1.Failure.causes:type_name -> switchyard.v1.Cause
+	93,  // 106: switchyard.v1.Failure.named_options:type_name -> switchyard.v1.NamedOption
+	8,   // 107: switchyard.v1.RunSummary.verdict:type_name -> switchyard.v1.Verdict
+	73,  // 108: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
+	52,  // 109: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
+	78,  // 110: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
+	9,   // 111: switchyard.v1.RunSummary.cancelled_by:type_name -> switchyard.v1.CancelledBy
+	74,  // 112: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
+	7,   // 113: switchyard.v1.RunSummary.state:type_name -> switchyard.v1.DeploymentState
+	51,  // 114: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
+	50,  // 115: switchyard.v1.RunSummary.deleted_data:type_name -> switchyard.v1.DeletedData
+	93,  // 116: switchyard.v1.RunSummary.named_options:type_name -> switchyard.v1.NamedOption
+	42,  // 117: switchyard.v1.DeletedData.object:type_name -> switchyard.v1.ObjectRef
+	7,   // 118: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
+	2,   // 119: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
+	1,   // 120: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
+	46,  // 121: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
+	6,   // 122: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
+	31,  // 123: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
+	75,  // 124: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
+	8,   // 125: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
+	68,  // 126: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
+	68,  // 127: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
+	81,  // 128: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
+	49,  // 129: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
+	82,  // 130: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
+	68,  // 131: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
+	65,  // 132: switchyard.v1.GetRequestResponse.request:type_name -> switchyard.v1.RequestInfo
+	29,  // 133: switchyard.v1.CancelRequestRequest.access:type_name -> switchyard.v1.ClusterAccess
+	65,  // 134: switchyard.v1.CancelRequestResponse.request:type_name -> switchyard.v1.RequestInfo
+	0,   // 135: switchyard.v1.RequestInfo.state:type_name -> switchyard.v1.RequestState
+	68,  // 136: switchyard.v1.RequestInfo.run:type_name -> switchyard.v1.RunInfo
+	95,  // 137: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
+	94,  // 138: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
+	86,  // 139: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
+	86,  // 140: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
+	8,   // 141: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
+	76,  // 142: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
+	7,   // 143: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
+	86,  // 144: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
+	10,  // 145: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
+	13,  // 146: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
+	13,  // 147: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
+	53,  // 148: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
+	55,  // 149: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
+	57,  // 150: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
+	59,  // 151: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
+	61,  // 152: switchyard.v1.ExecutorService.GetRequest:input_type -> switchyard.v1.GetRequestRequest
+	63,  // 153: switchyard.v1.ExecutorService.CancelRequest:input_type -> switchyard.v1.CancelRequestRequest
+	66,  // 154: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
+	11,  // 155: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
+	31,  // 156: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
+	31,  // 157: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
+	54,  // 158: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
+	56,  // 159: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
+	58,  // 160: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
+	60,  // 161: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
+	62,  // 162: switchyard.v1.ExecutorService.GetRequest:output_type -> switchyard.v1.GetRequestResponse
+	64,  // 163: switchyard.v1.ExecutorService.CancelRequest:output_type -> switchyard.v1.CancelRequestResponse
+	67,  // 164: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
+	155, // [155:165] is the sub-list for method output_type
+	145, // [145:155] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_executor_service_proto_init() }
@@ -7609,13 +7669,13 @@ func file_switchyard_v1_executor_service_proto_init() {
 	}
 	file_switchyard_v1_executor_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_switchyard_v1_executor_service_proto_msgTypes[9].OneofWrappers = []any{}
-	file_switchyard_v1_executor_service_proto_msgTypes[11].OneofWrappers = []any{}
-	file_switchyard_v1_executor_service_proto_msgTypes[13].OneofWrappers = []any{}
-	file_switchyard_v1_executor_service_proto_msgTypes[18].OneofWrappers = []any{
+	file_switchyard_v1_executor_service_proto_msgTypes[12].OneofWrappers = []any{}
+	file_switchyard_v1_executor_service_proto_msgTypes[14].OneofWrappers = []any{}
+	file_switchyard_v1_executor_service_proto_msgTypes[19].OneofWrappers = []any{
 		(*ClusterAccess_Kubeconfig)(nil),
 		(*ClusterAccess_Context)(nil),
 	}
-	file_switchyard_v1_executor_service_proto_msgTypes[20].OneofWrappers = []any{
+	file_switchyard_v1_executor_service_proto_msgTypes[21].OneofWrappers = []any{
 		(*ExecuteResponse_RunStarted)(nil),
 		(*ExecuteResponse_StepStarted)(nil),
 		(*ExecuteResponse_TargetResult)(nil),
@@ -7628,22 +7688,22 @@ func file_switchyard_v1_executor_service_proto_init() {
 		(*ExecuteResponse_NoLongerReady)(nil),
 		(*ExecuteResponse_ContainerOutput)(nil),
 	}
-	file_switchyard_v1_executor_service_proto_msgTypes[28].OneofWrappers = []any{
+	file_switchyard_v1_executor_service_proto_msgTypes[29].OneofWrappers = []any{
 		(*StepProgress_Cluster)(nil),
 		(*StepProgress_AdapterAddress)(nil),
 	}
-	file_switchyard_v1_executor_service_proto_msgTypes[29].OneofWrappers = []any{
+	file_switchyard_v1_executor_service_proto_msgTypes[30].OneofWrappers = []any{
 		(*TargetResult_Cluster)(nil),
 		(*TargetResult_AdapterAddress)(nil),
 	}
-	file_switchyard_v1_executor_service_proto_msgTypes[44].OneofWrappers = []any{}
+	file_switchyard_v1_executor_service_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_switchyard_v1_executor_service_proto_rawDesc), len(file_switchyard_v1_executor_service_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   66,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

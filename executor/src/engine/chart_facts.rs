@@ -385,11 +385,13 @@ fn own_record<'r>(
 /// have generated passwords or stored values, which the plan would replace.
 pub(super) fn refuse_outdated(plan: &Plan, locks: &Locks) -> Result<(), Error> {
     for (at, record) in locks.records.iter().enumerate() {
-        let known = plan.sources.on(at.into()).and_then(|source| source.last_run_id.as_ref());
-        let Some((record, known)) = record.as_ref().zip(known) else { continue };
+        let Some((record, source)) = record.as_ref().zip(plan.sources.on(at.into())) else {
+            continue;
+        };
+        let known = source.known_runs.iter().find(|run| run.cluster == record.cluster.name);
 
         if let Some(former) = &record.former
-            && former.run != *known
+            && known.is_some_and(|known| known.run_id != former.run)
             && !former.is_removed
             && former.default_namespace() == plan.options.default_namespace
         {

@@ -234,8 +234,11 @@ impl Error {
             Self::ExpectationUnchecked(_) => refusal(ErrorReason::ClusterUnusable, text),
             Self::Store(store::Error::Unreadable(_)) => refusal(ErrorReason::StoreUnreadable, text),
             Self::Store(_) => refusal(ErrorReason::StoreUnavailable, text).retry_after(RETRY_AFTER),
+            Self::ChartFactsOutdated { cluster, run_id } => refusal(ErrorReason::RunConflict, text)
+                .retry_after(RETRY_AFTER)
+                .metadata("newer_run_id", run_id)
+                .metadata("cluster", cluster),
             Self::RequestTaken
-            | Self::ChartFactsOutdated { .. }
             | Self::Superseded(_)
             | Self::UnknownOwnRun
             | Self::AlreadyEnded(_) => {

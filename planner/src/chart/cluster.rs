@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use switchyard_proto::v1::{ChartFacts, ChartLookup, File, InstallStage, PlanRequest, PlanSource};
+use switchyard_proto::v1::{
+    ChartFacts, ChartLookup, File, InstallStage, KnownRun, PlanRequest, PlanSource,
+};
 use switchyard_service::digest::Digest;
 
 use super::{
@@ -113,7 +115,9 @@ impl<H: HelmRunner, S: Services<H>> RevisionRenderer<'_, H, S> {
         record.has_own_values =
             (!record.values.is_empty() && !wanted.values.is_of_project).then_some(has_own_values);
 
+        let known_run = |run_id| KnownRun { cluster: cluster.clone(), run_id };
         let mut source = PlanSource {
+            known_runs: Vec::from_iter(facts.last_run_id.clone().map(known_run)),
             clusters: vec![cluster.clone()],
             chart: Some(record),
             secret_values: [wanted.secret_values, kept_secrets].concat(),

@@ -69,23 +69,26 @@ pub fn with_files(request: &PlanRequest, files: Vec<v1::File>) -> PlanRequest {
     PlanRequest { design: Some(design), ..request.clone() }
 }
 
-/// Merges the clusters that have equal sources.
+/// Merges the clusters whose sources are equal, apart from their last runs.
 pub fn group_sources(by_cluster: Vec<(String, PlanSource)>) -> Vec<PlanSource> {
     let mut sources = Vec::<PlanSource>::new();
     let mut positions = HashMap::new();
-    for (cluster, source) in by_cluster {
+    for (cluster, mut source) in by_cluster {
+        let known_runs = std::mem::take(&mut source.known_runs);
         let position = *positions.entry(source.encode_to_vec()).or_insert(sources.len());
         if position == sources.len() {
             sources.push(source);
         }
+
         sources[position].clusters.push(cluster);
+        sources[position].known_runs.extend(known_runs);
     }
     sources
 }
 
 #[cfg(test)]
 mod tests {
-    use switchyard_proto::v1::File;
+    use switchyard_proto::v1::{File, KnownRun};
 
     use super::*;
 
@@ -96,6 +99,20 @@ mod tests {
             ..File::default()
         };
         FileGroup { clusters: vec![cluster.into()], files: files.iter().map(file).collect() }
+    }
+
+    #[test]
+    fn clusters_share_a_source_although_a_rollout_gave_each_its_own_run() {
+        let known_runs = ["east", "west"]
+            .map(|name| KnownRun { cluster: name.into(), run_id: format!("run-on-{name}") });
+        let by_cluster = known_runs.clone().map(|run| {
+            (run.cluster.clone(), PlanSource { known_runs: vec![run], ..PlanSource::default() })
+        });
+
+        let clusters = vec!["east".into(), "west".into()];
+        let shared =
+            PlanSource { clusters, known_runs: known_runs.into(), ..PlanSource::default() };
+        assert_eq!(group_sources(by_cluster.into()), [shared]);
     }
 
     #[test]

@@ -271,8 +271,7 @@ impl RequestRenderer<'_> {
             }
 
             match result.and_then(|rendering| without_masks(rendering, &wanted.request)) {
-                Ok(chart::ClusterRendering { files, mut source }) => {
-                    source.last_run_id.clone_from(&facts.last_run_id);
+                Ok(chart::ClusterRendering { files, source }) => {
                     let group = v1::FileGroup { clusters: vec![cluster], files };
                     self.reserve(group.encoded_len() + source.encoded_len())?;
                     groups.push(group);

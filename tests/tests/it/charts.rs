@@ -5,6 +5,7 @@ mod drift;
 mod flags;
 mod input;
 mod other_releases;
+mod races;
 mod random_hooks;
 mod random_upgrades;
 mod record;

@@ -97,8 +97,8 @@ impl<'a> Deployer<'a> {
         row.has_succeeded()
     }
 
-    /// Repeats a run that the executor refuses because of a lock. It is prepared anew each time,
-    /// since the run that has the lock may change what a chart renders.
+    /// Repeats a run that the executor refuses because of another run. It is prepared anew each
+    /// time, since the other run may change what a chart renders.
     async fn carry_out_once_unlocked(
         &self,
         active: &ActiveTask<'a>,
@@ -108,12 +108,13 @@ impl<'a> Deployer<'a> {
         let began = Instant::now();
         loop {
             let ended = Box::pin(self.try_to_carry_out(active, clusters, prunes)).await;
-            let Some((run_id, pause)) = ended.as_ref().err().and_then(lock_of) else {
-                return ended;
+            let conflict = ended.as_ref().err().and_then(Conflict::of);
+            let (run_id, pause) = match conflict {
+                Some(_) if began.elapsed() >= LOCK_TIMEOUT => return ended,
+                Some(Conflict::Locked { run_id, pause }) => (run_id, pause),
+                Some(Conflict::OutdatedRendering) => continue,
+                None => return ended,
             };
-            if began.elapsed() >= LOCK_TIMEOUT {
-                return ended;
-            }
 
             let task = active.task;
             task.screen.say_once(&format!(
@@ -308,15 +309,30 @@ fn has_verified_revision(active: &ActiveTask<'_>, cluster: &str) -> bool {
         && current.is_some_and(|revision| !revision.unverified)
 }
 
-/// Returns the run that has the lock and the time after which to try again, if an error says so.
-fn lock_of(error: &Error) -> Option<(String, Duration)> {
-    let Error::Refused(status) = error else { return None };
-    if reason_of(status) != Some(ErrorReason::RunConflict) {
-        return None;
-    }
+/// A refusal because of another run of the same deployment.
+enum Conflict {
+    /// The other run has the lock. The next attempt is due after `pause`.
+    Locked { run_id: String, pause: Duration },
+    /// The other run has ended after the chart was rendered.
+    OutdatedRendering,
+}
 
-    let run_id = status.get_details_error_info()?.metadata.remove("run_id")?;
-    Some((run_id, status.get_details_retry_info()?.retry_delay?))
+impl Conflict {
+    fn of(error: &Error) -> Option<Self> {
+        let Error::Refused(status) = error else { return None };
+        if reason_of(status) != Some(ErrorReason::RunConflict) {
+            return None;
+        }
+
+        let mut metadata = status.get_details_error_info()?.metadata;
+        if metadata.contains_key("newer_run_id") {
+            return Some(Self::OutdatedRendering);
+        }
+
+        let run_id = metadata.remove("run_id")?;
+        let pause = status.get_details_retry_info()?.retry_delay?;
+        Some(Self::Locked { run_id, pause })
+    }
 }
 
 fn has_results(recorded: &RecordedRun) -> bool {

@@ -286,7 +286,7 @@ class FollowUpRevert(_message.Message):
     def __init__(self, reason: _Optional[str] = ...) -> None: ...
 
 class PlanSource(_message.Message):
-    __slots__ = ("clusters", "chart", "secret_values", "is_install", "replaces", "provided_crds", "provided_namespaces", "has_needs", "provided_webhooks", "request_digest", "last_run_id")
+    __slots__ = ("clusters", "chart", "secret_values", "is_install", "replaces", "provided_crds", "provided_namespaces", "has_needs", "provided_webhooks", "request_digest", "known_runs")
     CLUSTERS_FIELD_NUMBER: _ClassVar[int]
     CHART_FIELD_NUMBER: _ClassVar[int]
     SECRET_VALUES_FIELD_NUMBER: _ClassVar[int]
@@ -297,7 +297,7 @@ class PlanSource(_message.Message):
     HAS_NEEDS_FIELD_NUMBER: _ClassVar[int]
     PROVIDED_WEBHOOKS_FIELD_NUMBER: _ClassVar[int]
     REQUEST_DIGEST_FIELD_NUMBER: _ClassVar[int]
-    LAST_RUN_ID_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_RUNS_FIELD_NUMBER: _ClassVar[int]
     clusters: _containers.RepeatedScalarFieldContainer[str]
     chart: RenderedChart
     secret_values: _containers.RepeatedScalarFieldContainer[str]
@@ -308,8 +308,16 @@ class PlanSource(_message.Message):
     has_needs: bool
     provided_webhooks: _containers.RepeatedScalarFieldContainer[str]
     request_digest: bytes
-    last_run_id: str
-    def __init__(self, clusters: _Optional[_Iterable[str]] = ..., chart: _Optional[_Union[RenderedChart, _Mapping]] = ..., secret_values: _Optional[_Iterable[str]] = ..., is_install: _Optional[bool] = ..., replaces: _Optional[_Union[HelmRelease, _Mapping]] = ..., provided_crds: _Optional[_Iterable[_Union[ProvidedCrd, _Mapping]]] = ..., provided_namespaces: _Optional[_Iterable[str]] = ..., has_needs: _Optional[bool] = ..., provided_webhooks: _Optional[_Iterable[str]] = ..., request_digest: _Optional[bytes] = ..., last_run_id: _Optional[str] = ...) -> None: ...
+    known_runs: _containers.RepeatedCompositeFieldContainer[KnownRun]
+    def __init__(self, clusters: _Optional[_Iterable[str]] = ..., chart: _Optional[_Union[RenderedChart, _Mapping]] = ..., secret_values: _Optional[_Iterable[str]] = ..., is_install: _Optional[bool] = ..., replaces: _Optional[_Union[HelmRelease, _Mapping]] = ..., provided_crds: _Optional[_Iterable[_Union[ProvidedCrd, _Mapping]]] = ..., provided_namespaces: _Optional[_Iterable[str]] = ..., has_needs: _Optional[bool] = ..., provided_webhooks: _Optional[_Iterable[str]] = ..., request_digest: _Optional[bytes] = ..., known_runs: _Optional[_Iterable[_Union[KnownRun, _Mapping]]] = ...) -> None: ...
+
+class KnownRun(_message.Message):
+    __slots__ = ("cluster", "run_id")
+    CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    RUN_ID_FIELD_NUMBER: _ClassVar[int]
+    cluster: str
+    run_id: str
+    def __init__(self, cluster: _Optional[str] = ..., run_id: _Optional[str] = ...) -> None: ...
 
 class ProvidedCrd(_message.Message):
     __slots__ = ("group", "kind", "manifest", "deployment")

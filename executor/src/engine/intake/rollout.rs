@@ -309,7 +309,9 @@ fn variant(
     };
     let has_tests = plan.options.hooks() != v1::Hooks::Never
         && plan.hooks_on(at).any(|(_, hook)| hook.spec.events.contains(&hooks::Event::Test));
+    // A rollout has its own check for runs from outside.
     let source = plan.sources.on(at).cloned();
+    let source = source.map(|source| v1::PlanSource { known_runs: Vec::new(), ..source });
     let template =
         Template { header, steps: stored::EncodedSteps { steps }.encode_to_vec().into(), source };
     Ok(Variant { template, deployment: Deployment::of(plan, at), has_tests })

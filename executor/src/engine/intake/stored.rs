@@ -263,7 +263,7 @@ impl Intake {
         for source in &mut head.sources {
             source.is_install = None;
             source.replaces = None;
-            source.last_run_id = None;
+            source.known_runs.clear();
         }
 
         let mut header = again(header, stored)?;
