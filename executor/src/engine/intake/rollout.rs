@@ -309,7 +309,7 @@ fn variant(
     };
     let has_tests = plan.options.hooks() != v1::Hooks::Never
         && plan.hooks_on(at).any(|(_, hook)| hook.spec.events.contains(&hooks::Event::Test));
-    // A rollout has its own check for runs from outside.
+    // A rollout refuses runs from outside by itself, but only from its first dry run on.
     let source = plan.sources.on(at).cloned();
     let source = source.map(|source| v1::PlanSource { known_runs: Vec::new(), ..source });
     let template =
